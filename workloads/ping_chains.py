@@ -1,4 +1,9 @@
-"""Pings that travel from actor to actor over several nodes and return as an echo."""
+"""Pings that travel from actor to actor over several nodes and return as an echo.
+
+A *chain* is a row of actors, and its name, such as "chain/7", is the key of the operations. A
+client sends a number to the first actor, each actor asks the next, and the last one answers with
+that number. Any other number shows that the system has mixed up the answers to two requests.
+"""
 
 from __future__ import annotations
 
@@ -38,13 +43,17 @@ class PingChains(KeyedWorkload[PingParameters]):
 
     def operations(self, load: Load, parameters: PingParameters, rng: Keyed) -> Generator:
         chains = parameters.concurrent_chains
-        # Plans of earlier releases have no contention, and put two workers on each chain.
-        if not (chains or load.contended):
+        # With 0, `key_by_key` chooses the number of chains. Stored plans of earlier releases, in
+        # which `contended` is false, must replay with two workers on each chain instead.
+        if chains == 0 and not load.contended:
             chains = max(1, load.concurrency // 2)
 
         def make_chain_generator(_: Keyed, chain_number: int) -> Generator:
-            # Including the chain's number makes each ping unique in the run.
+            # `Numbered` passes a running count. Including the chain's number makes each ping unique
+            # in the run. The key is None here, since `key_by_key` fills it in.
             return Numbered(lambda ping: Invocation("ping", None, chain_number * 1_000_000 + ping))
 
+        # The workers form `chains` groups. Each pings one chain, and moves on to another after
+        # at most `ops_per_chain` pings, whatever their outcomes.
         keys = chains, parameters.ops_per_chain
         return key_by_key(load, rng, "chain", keys, make_chain_generator, unknown_limit=None)

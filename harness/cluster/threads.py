@@ -1,5 +1,7 @@
 """The `threads` facet: pauses single threads, and keeps what the nodes report of it.
 
+A race condition shows only if a thread is delayed at the right place while the others run on.
+
 The controller reads the programs, and tells each node at which offsets to set breakpoints. The node
 decides when to pause (`agent/ptrace/turns.py`), and reports offsets, which get their names here.
 
@@ -59,18 +61,26 @@ class _Job:
 
 
 class AgentThreads(HostFacet[_Job]):
-    """The facet, for the nodes of one run."""
+    """The facet, for the nodes of one run.
+
+    The base class keeps the jobs: `_layers.on(node)` has those of a node by layer, and
+    `_layers.targets(layer)` the nodes of a layer. Its `apply_layer` stores new jobs and calls
+    `_apply` for each node, and its `heal` calls `_heal`. `ask` sends a command to a node's agent.
+    """
 
     kind = "paused_threads"
 
     def __init__(self, host: Callable[[str], AgentChannel], addresses: Mapping[str, str]) -> None:
         super().__init__(host, addresses)
         self.counts: Counter[str] = Counter()
-        """How many pauses each place has had, by its name."""
+        """How many pauses each place has had, by its name. Nodes prefer those with the fewest."""
         self.failure: str | None = None
+        """How pausing went wrong, so that the daemons may have been harmed."""
         self.packages: Sequence[str] = ()
+        """The system's `code_packages`, which can add the code of dependencies to the places."""
         self._finished_pauses: list[Pause] = []
         self._programs: dict[str, Future[Program]] = {}
+        """By digest (a hash of its file), each program that has been read or is being read."""
         self._place_names: dict[str, Mapping[int, str]] = {}
         """By a program's digest and an offset, the name of that place."""
         self._first_reached_ns: dict[str, dict[int, int]] = {}
@@ -86,7 +96,8 @@ class AgentThreads(HostFacet[_Job]):
 
         Return for each node the place of its first pause, or why there has been none yet.
         """
-        if self._layers.targets(layer):
+        has_started = bool(self._layers.targets(layer))
+        if has_started:
             on_nodes(
                 nodes, lambda node: self._fetch_report(node, layer, self._layers.on(node)[layer])
             )
@@ -95,6 +106,7 @@ class AgentThreads(HostFacet[_Job]):
         return {node: _make_proof(self._layers.on(node)[layer]) for node in nodes}
 
     def collect(self, node: str) -> None:
+        """Fetch what a node has recorded so far, which a power cut would lose."""
         for layer, job in self._layers.on(node).items():
             with contextlib.suppress(RemoteError):  # another fault has taken the node down
                 self._fetch_report(node, layer, job)
@@ -103,6 +115,10 @@ class AgentThreads(HostFacet[_Job]):
         return sorted(self._finished_pauses, key=lambda pause: pause.time_ns)
 
     def coverage(self, calm_ns: int | None) -> CodeCoverage | None:
+        """Return which lines have run, by the breakpoints reached; None if that was not measured.
+
+        calm_ns: when other faults began, if any did. Lines that ran before are also listed apart.
+        """
         if not self._first_reached_ns:
             return None
         parts = [
@@ -167,7 +183,11 @@ class AgentThreads(HostFacet[_Job]):
                     first_ns[offset] = min(time_ns, first_ns.get(offset, time_ns))
 
             for place, ago_s, length_s in report["pauses"]:
-                name = place if isinstance(place, str) else self._place_names[place[0]][place[1]]
+                if isinstance(place, str):
+                    name = place
+                else:
+                    digest, offset = place
+                    name = self._place_names[digest][offset]
                 time_ns = reported_ns - round(ago_s * _NS)
                 length_ns = round((length_s or 0) * _NS)
                 job.pauses.append(Pause(node, name, time_ns, length_ns, layer))
@@ -206,6 +226,7 @@ class AgentThreads(HostFacet[_Job]):
         for node, daemons in files.items():
             request = {
                 **structs.asdict(pause),
+                # The share of this node's time that its pauses may take together.
                 "share": pause.share_among(len(nodes)),
                 "layer": layer,
                 "seed": f"{seed} {node}",

@@ -1,7 +1,7 @@
 """Episodes: groups of faults that start together, once the system has recovered from the last.
 
-Random schedules are drawn as a series of episodes. Their lengths depend on the failover time, in
-which the system works again without a failed node.
+Random schedules are drawn as a series of episodes. Their lengths depend on the failover time: how
+long the system needs to work again without a failed node.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ longer than a failover."""
 
 
 def failover_s(facts: Mapping[str, Value], recovery_bound_s: float) -> float:
-    """Return how long a failover takes on plain hardware. facts: the system's."""
+    """Return how long a failover takes by a system's facts, before the pace is applied."""
     declared = Facts(facts).failover_s
     if declared is None:
         return recovery_bound_s * _DEFAULT_FAILOVER_SHARE
@@ -31,7 +31,12 @@ def failover_s(facts: Mapping[str, Value], recovery_bound_s: float) -> float:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Episode:
-    """A quiet period, then a fault, and perhaps others that wait for it."""
+    """A quiet period, then a fault, and perhaps others that start with a delay after it.
+
+    For example, a partition lasts 5 s, and a kill of 4 s has the start `After(partition.id, 2.0)`.
+    The `length_s` is then 6. The episode has no time of its own until it is placed in a run:
+    `at(10, 60)` gives the partition the start `At(10)`, and so the kill comes at 12 s.
+    """
 
     quiet_s: float
     faults: tuple[Fault, ...]

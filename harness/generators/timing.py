@@ -1,4 +1,8 @@
-"""Generators that spread operations over time."""
+"""Generators that spread operations over time.
+
+A free worker calls a generator's `step`, and gets an operation (`Invocation`), a request to wait
+(`Pending`), or None at the end. A generator never changes, so `step` also returns its next state.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,15 @@ class Spaced(Wrapper, frozen=True):
     early claims the next moment (start time) and asks again then, so that its operation is chosen
     only when it is sent. When all workers are late, all later moments are shifted: nobody catches
     up on a stall.
+
+    For example, with an interval of 10 ms and three workers that all ask at the time 0:
+
+        worker 0   sends at once           the next unclaimed moment becomes 10 ms
+        worker 1   claims 10 ms, waits     it becomes 20 ms
+        worker 2   claims 20 ms, waits     it becomes 30 ms
+
+    In a *burst*, worker 2 would claim 10 ms too, and so contend with worker 1. The moment at 20 ms
+    would stay unused, which keeps the average rate.
     """
 
     interval_ns: int
@@ -28,7 +41,7 @@ class Spaced(Wrapper, frozen=True):
     next_ns: int = 0
     """The next unclaimed moment."""
     number: int = 0
-    """How many moments were assigned."""
+    """How many moments were assigned. It labels the random draw of the next interval."""
     claims: tuple[int, ...] = ()
     """The moment claimed by each worker, or `NO_CLAIM`. The tuple grows as workers claim."""
     bursts: Bursts | None = None

@@ -1,4 +1,10 @@
-"""Holds all state that changes while the scenarios of one run are written."""
+"""Holds all state that changes while the scenarios of one run are written.
+
+The caller chooses a situation, such as a crash of a follower that is catching up, and a kind of
+fault for it, such as `kill`. The drafter has a *writer* turn these into the steps of a scenario. It
+also counts how often each situation and kind has been tried, because the caller chooses the most
+overdue ones next.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +44,11 @@ class Drafter:
     def write(self, situation: Situation, kind: FaultKind) -> Scenario:
         """Write the scenario of a situation, and count it as tried for the following choices."""
         if situation.state is State.CHAIN:
+            # Several leaders fail in a row. `load_s` is the length of the load.
             scenario = self._start_scenario(ChainWriter, situation, kind).write(self._run.load_s)
         elif situation.state is State.AT_FILE:
+            # A node crashes at a file operation. Each earlier try that missed selects the next way
+            # to provoke that operation, such as a restart or an election.
             writer = self._start_scenario(StepWriter, situation, kind)
             operation = writer.rng.choice(self._run.list_file_operations(situation))
             misses = self.tries.count_misses_on_files(situation, kind, operation)
@@ -71,6 +80,7 @@ class Drafter:
     def _start_scenario(
         self, writer_class: type[Writer], situation: Situation, kind: FaultKind
     ) -> Writer:
+        """Number a new scenario, and return a writer with its own randomness for it."""
         run = self._run
         self.scenario_count += 1
         self.situation_by_name[situation.name] = situation
@@ -81,6 +91,7 @@ class Drafter:
             times=run.times,
             is_heavy=run.profile.is_heavy,
             rng=run.rng.child("scenario", self.scenario_count),
+            # All writers share this counter, so no two faults of the run get the same number.
             fault_numbers=self._fault_numbers,
             earlier_tries=self.tries.count(situation),
             has_peers=run.has_peers,

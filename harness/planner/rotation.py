@@ -52,21 +52,27 @@ class Rotation:
     for a system of one node cannot be planned until those are known."""
 
     def choose_sort(self, run_number: int, profiles: ProfileChooser) -> RunSort:
+        """Return the sort of a run: without faults, or else a chain, a fill or an ordinary one."""
         if self._is_faultless(run_number):
             # Such a run belongs to neither series, so its number serves as its turn.
             return replace(self._make_sort(LIGHT, turn=run_number), is_faultless=True)
 
-        # A run is a chain run if the count of chain runs rises with it. The same goes for fills.
+        # `chain_runs` counts the chain runs up to and including this run. With a share of 0.5 it is
+        # 1, 1, 2, 2 for the runs 1 to 4. A run is a chain run if the count rises with it.
         chain_share = self.hunt.weights.chain_share if profiles.list_chain_kinds() else 0
         chain_runs = math.ceil(run_number * chain_share)
-        if chain_runs > math.ceil((run_number - 1) * chain_share):
+        earlier_chain_runs = math.ceil((run_number - 1) * chain_share)
+        if chain_runs > earlier_chain_runs:
             return self._make_sort(profiles.choose_for_chains(chain_runs), turn=chain_runs)
 
+        # Likewise, a run is a fill if the count of fills rises with its turn.
         turn = run_number - chain_runs
         fills = self._count_fills_until(turn)
         if fills > self._count_fills_until(turn - 1):
             return self._make_sort(filling.choose_fill_profile(fills), turn)
 
+        # The count of ordinary runs selects the profile. A short first run is not counted, so it
+        # gets the same number as the next ordinary run.
         ordinary_runs = turn - fills
         if self.has_short_first_run:
             ordinary_runs -= 1
@@ -80,6 +86,8 @@ class Rotation:
             preferred_workloads=(REGISTER,) if is_first_ordinary else profile.workloads,
             is_short=turn == 1 and self.has_short_first_run,
             is_early=turn <= EARLY_TURNS,
+            # Some bugs need several of the system's options together, so every other turn draws
+            # them all. Otherwise each option keeps its default half of the time.
             draws_all_options=profile.leaves_follower_far_behind or turn % 2 == 1,
             prefers_fewest_clients=self._is_turn_of_fewest_clients(turn),
             fill_number=self._count_fills_until(turn),
@@ -111,7 +119,11 @@ class Rotation:
 def choose_faultless_interval(
     kinds: Sequence[FaultKind], avoided: Collection[str], *, has_accepted: bool
 ) -> int | None:
-    """Return the interval between runs without faults; None if the hunt needs no such runs."""
+    """Return the interval between runs without faults; None if the hunt needs no such runs.
+
+    avoided: the effects, such as a crash, that runs leave out so as not to repeat a finding.
+    has_accepted: whether the user has accepted any finding.
+    """
     if not kinds or not (has_accepted or avoided):
         return None
     if all(kind.is_avoided(avoided) for kind in kinds):

@@ -2,6 +2,10 @@
 
 The checks are lenient: they refuse only what the harness could not use. Any collection passes for
 any other, a path for a string, and an object with the right attributes for a dataclass.
+
+A `Member` is an attribute or method of a base class such as `System`. Its `type` is that of the
+attribute, or of the method's result. For example, for an attribute of the type `Sequence[str]`,
+`misfit` accepts {"a", "b"}, and answers "a" with the text "a list of strings".
 """
 
 from __future__ import annotations
@@ -35,6 +39,8 @@ def make_type_check(member: Member) -> tuple[str, Callable[[Any], bool]]:
     """Return what the value or result of a member must be, in words and as a test."""
     spec = member.spec
     is_method = member.parameters is not None
+
+    # A member may bring its own words and test, for a condition that no type can express.
     if spec.check is not None:
         return spec.check
 
@@ -53,7 +59,7 @@ def make_type_check(member: Member) -> tuple[str, Callable[[Any], bool]]:
 def misfit(member: Member, value: Any) -> str | None:  # noqa: ANN401
     """Return None if a value fits a member, and otherwise a description of what is expected."""
     # An attribute is checked by its type, and a method by whether it accepts the parameters.
-    if member.parameters is None:
+    if member.parameters is None:  # an attribute
         words, fits = make_type_check(member)
         return None if fits(value) else words
     try:
@@ -85,10 +91,12 @@ def _fits(value: object, hint: object) -> bool:
 
 
 def _fits_option(value: Any, hint: Any) -> bool:  # noqa: ANN401
+    """Return whether a value fits a type that is not a union."""
     kind = get_origin(hint) or hint
     arguments = get_args(hint)
     if kind in _SIMPLE:
-        return _SIMPLE[kind][1](value)
+        _, fits = _SIMPLE[kind]
+        return fits(value)
     if kind is Mapping:
         element_hint = arguments[1] if arguments else Any
         return isinstance(value, Mapping) and all(
@@ -109,7 +117,8 @@ def _describe_type(hint: Any) -> str:  # noqa: ANN401
     kind = get_origin(hint) or hint
     arguments = get_args(hint)
     if kind in _SIMPLE:
-        return _SIMPLE[kind][0]
+        words, _ = _SIMPLE[kind]
+        return words
     if kind is Mapping:
         return "a mapping" + _describe_items(" of names to ", arguments[1])
     if is_list(hint):

@@ -40,7 +40,11 @@ class Baselines(NamedTuple):
     without_faults: Baseline
 
     def estimate_chance(self, length: int, at_ns: int) -> float:
-        """Return the lower of the two baselines' estimates."""
+        """Return the lower of the two baselines' estimates.
+
+        Either baseline alone can make an outage look like a coincidence. The overall one includes
+        the failures that faults caused, and the one without faults may have very few operations.
+        """
         return min(baseline.estimate_chance(length, at_ns) for baseline in self)
 
 

@@ -1,7 +1,12 @@
 """The observer: a process that counts incoming packets and the operations on data files.
 
-After each *tick* of 0.1 s it writes a report to a file, which the command `observe` returns. That
-command also starts `data_finder`, for daemons whose data folders are not known.
+A system need not say which node leads or where it keeps its data, but faults need to know. The
+controller guesses the leader from the packets, and hunts choose crash points among the file
+operations.
+
+After each *tick* of 0.1 s the observer writes a report to a file, which the command `observe`
+returns. That command also starts `data_finder`, a second process that traces daemons for a few
+seconds to *infer* their data folders, if those are not known.
 """
 
 from __future__ import annotations
@@ -23,7 +28,9 @@ _TICK_S = 0.1
 _TICKS = 4
 """For how many ticks a packet stays in the report."""
 _MOST_PACKETS = 500
+"""How many packets are read from each socket in one tick."""
 _MOST_SIZES = 32
+"""How many distinct packet sizes are reported for each sender."""
 _TCP = 6
 _UDP = 17
 
@@ -41,6 +48,8 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
     """
     inferred_dirs = request["data_dirs"]
     names = daemon_records.known()
+
+    # Store both sets of folders in files, where the agent's other processes look them up.
     if inferred_dirs != paths.read_json(paths.GIVEN_DATA):
         paths.write_whole(paths.GIVEN_DATA, json.dumps(inferred_dirs))
     if request.get("found"):
@@ -52,7 +61,7 @@ def observe(request: dict[str, Any]) -> dict[str, Any]:
 
     if not request["watches"]:
         _stop_observing()
-    elif not paths.OBSERVER.exists():
+    elif not paths.OBSERVER.exists():  # the observer has not been started yet
         background.start(paths.OBSERVER, _watch)
         _start_data_finder(names, request)
     return {**report, "runs": has_running_process}
@@ -96,9 +105,12 @@ def undeclared_data(_request: dict[str, Any]) -> dict[str, Any]:
     files = []
     for name in daemon_records.known():
         if not daemon_records.record(name).get("data_dirs"):
+            # A place is a folder, or a pattern of files such as /tmp/wal-*.
             for place in daemon_records.list_inferred_places(name):
                 for folder, _, names in daemon_records.walk(place):
                     files += [f"{folder}/{file}" for file in names]
+
+    # A host that outlives the run also has other programs' files, which are left out.
     return {"paths": [*filter(own_files.may_touch, files)]}
 
 
@@ -113,8 +125,9 @@ def _watch() -> None:
 
     files = FileEvents()
     raw_sockets = []
+    # A new observer counts from zero. The id lets the controller keep their counts apart.
     report: dict[str, Any] = {"id": os.urandom(8).hex()}
-    if files.descriptor < 0:
+    if files.descriptor < 0:  # inotify could not be opened
         report["reason"] = "files are not observed: raise fs.inotify.max_user_instances"
     try:  # raw sockets get a copy of what the firewall lets in, so they see partitions
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK

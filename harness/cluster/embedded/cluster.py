@@ -100,6 +100,7 @@ class _Running(Running):
     """What exists between `up` and `down`."""
 
     state: RunState
+    """The run's folder on this machine, which holds the folders of the hosts."""
     client_key: KeyPair
     host_keys: Mapping[str, KeyPair]
     plans: Mapping[str, HostPlan]
@@ -107,6 +108,7 @@ class _Running(Running):
     boots: dict[str, int]
     """How often each host was launched."""
     clients: ClientsNetwork
+    """The agent through which network faults act on the clients."""
 
 
 class Embedded(SshCluster[_Running]):
@@ -121,6 +123,7 @@ class Embedded(SshCluster[_Running]):
     cluster_kind = KIND
     outlives_run = False
     hidden_dirs = ("/home", "/root", "/tmp", "/mnt", "/media")
+    """Hosts share this machine's files, but see these directories only after `mount`."""
 
     def __init__(self, node_count: int = 5, disk: str = "memory") -> None:
         if disk not in DISKS:
@@ -132,6 +135,7 @@ class Embedded(SshCluster[_Running]):
         self._own_disks = disk == "ext4"
         self._withholds_addresses = False
         self.branches: Branches | None = None
+        """Saves the state of the whole cluster. Only a run in an emulated machine sets it."""
         self._private_network = PrivateNetwork()
         self._reboot_locks = {node: threading.RLock() for node in addresses}
         self._down = threading.Event()
@@ -192,8 +196,9 @@ class Embedded(SshCluster[_Running]):
         if self._own_disks and (reason := disk_reason()) is not None:
             raise SetupError(f"the hosts cannot have separate disks: {reason}")
         require_tools(_TOOLS)
-        for line in sweep():
+        for line in sweep():  # removes what dead runs have left on this machine
             logger.info("%s", line)
+
         self._down.clear()
         self._interrupted.clear()
         self._create_facets(self._topology, real_clock=False)
@@ -291,7 +296,12 @@ class Embedded(SshCluster[_Running]):
         return super().start(specs)
 
     def _reboot(self, node: str) -> Mapping[str, Value]:
-        """Cut a node's power, and start it again."""
+        """Cut a node's power, and start it again.
+
+        The base class calls this method and `_cut_and_start` with the nodes' locks held. It
+        restores the active faults and the daemons afterwards. The result is the fault's *proof*,
+        the evidence that it took hold.
+        """
         processes = self._require_running().processes
         before = processes[node]
         before.kill()
@@ -342,10 +352,16 @@ class Embedded(SshCluster[_Running]):
         )
 
     def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
+        """Create all facets anew, without any active fault.
+
+        real_clock: whether faults set the hosts' own clocks. These hosts share the clock of this
+        machine, so faults skew only the time that daemons see.
+        """
         super()._create_facets(topology, real_clock=real_clock)
         self.stress.confined = True
 
     def _drop_unsupported_facets(self) -> None:
+        """Remove the network or clock facet if this machine cannot support it, and note why."""
         self.network_reason = nft_reason()
         if self.network_reason is not None:
             self.network = None
@@ -451,7 +467,10 @@ class Embedded(SshCluster[_Running]):
     def _plug_in(
         self, running: _Running, launched: Sequence[HostProcess], deadline_s: float
     ) -> None:
-        """Connect booting hosts to the bridge, each by a veth pair (a virtual cable)."""
+        """Connect booting hosts to the bridge, each by a veth pair (a virtual cable).
+
+        Each host interrupts its boot to ask for the cable, and waits until `resume`.
+        """
         for process in launched:
             process.await_network_request(deadline_s)
             assert process.pid is not None
@@ -518,7 +537,7 @@ class Embedded(SshCluster[_Running]):
 
     def _install_agent(self, node: str) -> None:
         put_agent(self.host(node), self._libraries)
-        self._prepare(node)
+        self._prepare(node)  # starts the watchdog, which heals the node if the controller is gone
 
     def _bring_back(self, node: str) -> None:
         """Reboot a node, and inject its active faults again."""

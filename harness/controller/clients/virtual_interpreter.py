@@ -1,4 +1,4 @@
-"""The interpreter for virtual time: the same workers, with conversations instead of threads.
+"""Performs a workload's operations in the simulator, in virtual time and without threads.
 
 A simulated client is a *core*, which does no I/O. For each operation it returns a *conversation*: a
 Python generator that yields requests, is sent their responses, and returns the reply. The *world*
@@ -107,6 +107,8 @@ class VirtualInterpreter(EventInterpreter):
         Raises: ContractError when the generator breaks its contract.
         """
         self._begin_phase(generator, limit_s)
+        # `run_until` advances the simulation, and returns False if the time came before the
+        # condition was true.
         while not self._world.run_until(
             self._have_all_workers_left_phase, self._world.now_ns + CHECK_NS
         ):
@@ -131,7 +133,7 @@ class VirtualInterpreter(EventInterpreter):
             # With a new turn number, the callbacks that are still scheduled will be ignored.
             worker.turn += 1
             worker.has_left_phase = True
-            if worker.invoke_index is not None:
+            if worker.invoke_index is not None:  # its operation has been sent
                 state.conversation = None
                 self._drop_client(state)
                 self._end_unknown(worker, "the run was stopped")
@@ -141,6 +143,10 @@ class VirtualInterpreter(EventInterpreter):
     # Operations.
 
     def _perform(self, worker: Worker, frame: bytes) -> None:
+        """Start the conversation for a worker's operation, and first open a client if it has none.
+
+        frame: the invocation as encoded for the journal, which simulated clients do not need.
+        """
         state = self._states[worker.number]
         operation = worker.operation
         assert operation is not None
@@ -157,7 +163,8 @@ class VirtualInterpreter(EventInterpreter):
 
         state.overdue_requests = 0
         argument = operation.argument
-        # Turn the workload's numbers into the values that the client really sends.
+        # A run may send texts of various sizes in place of the workload's numbers. Results and
+        # pushed messages are translated back, so that the history has only the numbers.
         if self._translation is not None:
             argument = self._translation.argument(
                 operation.f, operation.key, argument, worker.sizes
@@ -170,6 +177,7 @@ class VirtualInterpreter(EventInterpreter):
         self._resume(worker, state, worker.turn, None)
 
     def _retire(self, worker: Worker) -> None:
+        """Let a worker continue as a new process, with a new client."""
         super()._retire(worker)
         self._drop_client(self._states[worker.number])
 
@@ -243,6 +251,7 @@ class VirtualInterpreter(EventInterpreter):
         self._finish_operation(worker, Info(describe_exception(error)))
 
     def _finish_operation(self, worker: Worker, reply: object) -> None:
+        """Record an operation's outcome, and let its worker ask the generator for the next one."""
         state = self._states[worker.number]
         state.conversation = None
         assert worker.invoke_index is not None

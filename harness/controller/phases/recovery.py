@@ -1,4 +1,9 @@
-"""The phases `settle` and `final`, which test that the system recovers. `final/` does the work."""
+"""The phases `settle` and `final`, which test that the system recovers.
+
+They follow the load, once all faults are healed. `FinalPhase` performs both: it waits for the
+system to settle, reads all keys, and retries the operations that have not worked since healing.
+This module connects it to the state of the run.
+"""
 
 from __future__ import annotations
 
@@ -15,17 +20,20 @@ def check_recovery(run: RunState, load: Load, replicas: ReplicaEvidence, leaks: 
     """Restart the daemons that faults made exit, perform the final phase, and warn of leaks."""
     assert run.scheduler is not None
     assert run.daemon_watch is not None
+
+    # Stop if the daemons have used data from before this run: the system would be blamed for it.
     run.require_no_leftover()
 
-    has_restarted = run.daemon_watch.restart_after_healing(
-        fault_lives(enumerate(run.scheduler.events))
-    )
+    faults = fault_lives(enumerate(run.scheduler.events))
+    has_restarted = run.daemon_watch.restart_after_healing(faults)
     if has_restarted:
         run.healed_s = run.now_s()  # the recovery bound begins anew
 
-    if not _perform_final_phase(run, load, replicas):
+    is_fit_for_another_run = _perform_final_phase(run, load, replicas)
+    if not is_fit_for_another_run:
         run.is_reusable = False
 
+    # A leak is a daemon's number of threads or file descriptors that grows with every fault.
     if not run.control.stopped:
         for leak in leaks.finish(run.scheduler.events, run.plan.worker_count):
             run.records.note_rule(leak)
@@ -39,13 +47,16 @@ def _perform_final_phase(run: RunState, load: Load, replicas: ReplicaEvidence) -
     assert run.workers is not None
     evidence = EvidenceSoFar(run.directory)
     return FinalPhase(
+        # The settler waits until the system reports no work in progress.
         settler=run.make_settler(),
         workers=run.workers,
         load=load,
         healed_s=run.healed_s,
+        # The phase reads the growing journal repeatedly, to see what is left to try.
         evidence=lambda: replace(evidence.read(), facts=run.collect_facts()),
         enter_phase=run.enter_phase,
         record=run.store_final_record,
+        # Replicas are read before writes are retried, which could overwrite a difference.
         before_writes=replicas.read_before_writes,
         replicas=replicas.make_reader(),
     ).perform()

@@ -1,4 +1,9 @@
-"""What the player of a script needs from the preparation of its run."""
+"""What the player of a script needs from the preparation of its run.
+
+A test within `splitbrain.start` runs outside the run, and sends it steps such as "kill n1". The
+*player* is the part of the run that performs them. It takes each step, wrapped in a `Call`, from a
+`CallSource`, and returns an `Answer`. The step `End` finishes the script.
+"""
 
 from __future__ import annotations
 
@@ -48,9 +53,10 @@ class KeyNames(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScriptSetting:
-    """The part of an `Experiment` that only runs with a script have."""
+    """The extra inputs of a run that follows a script, kept in its `Experiment`."""
 
     source: CallSource
     find_nemesis: Callable[[Fault, Testbed, Cluster], Nemesis]
     """Returns the nemesis for a fault. Raises: UsageError if the fault cannot be injected here."""
     key_names: KeyNames | None = None
+    """None if the test's keys reach the system unchanged."""

@@ -1,4 +1,10 @@
-"""Translates the consistency models that a Jepsen test names into the levels of our checkers."""
+"""Translates the consistency models that a Jepsen test names into the levels of our checkers.
+
+Elle, Jepsen's checker of transactions, knows more models than our checkers have levels. A model
+that we lack is placed between two levels. A history that is valid at the stronger one satisfies the
+model. If it is invalid there, the weaker one is proposed. For example, `prefix` lies between
+`snapshot-isolation` and `read-atomic`.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +24,11 @@ _SYNONYMS: Mapping[str, str] = {
     "PL-SI": "snapshot-isolation",
     "PL-SS": "strict-serializable",
 }
+"""Other names of models. Those with "PL" are from Adya's thesis (1999)."""
+
 _SNAPSHOT = "snapshot-isolation"
 _COMMITTED = "read-committed"
-_BETWEEN: Mapping[str, tuple[str, str]] = {
+_STRONGER_AND_WEAKER: Mapping[str, tuple[str, str]] = {
     "repeatable-read": ("serializable", "serializable"),  # they differ only in predicates
     "update-serializable": ("serializable", "consistent-view"),
     "forward-consistent-view": (_SNAPSHOT, "consistent-view"),
@@ -50,4 +58,7 @@ def find_nearest_levels(model: str, checker: str) -> tuple[str, str]:
     model = _SYNONYMS.get(model, model)
     if model in levels:
         return model, model
-    return _BETWEEN.get(model, (DEFAULT_LEVEL, next(iter(levels))))
+
+    # An unknown model may lie anywhere. The default level is the strongest, strict serializability.
+    weakest_level = next(iter(levels))
+    return _STRONGER_AND_WEAKER.get(model, (DEFAULT_LEVEL, weakest_level))

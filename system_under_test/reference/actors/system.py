@@ -1,4 +1,8 @@
-"""The actor system on the controller: options, guarantees, clients."""
+"""The actor system on the controller: options, guarantees, clients.
+
+This is a reference system: one that comes with splitbrain, and in which bugs can be planted. Its
+nodes run the code in `reference/node/actors`. The base class installs and starts them.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,8 @@ class ActorClient:
 
     def exchange(self, f: str, key: Value, argument: Value) -> Conversation:
         """Ask an actor. An actor that was asked to fail reports that as its answer."""
+        # This client does no I/O, so that it also works in the simulator. The caller sends the
+        # request that it yields, and passes the response back in.
         response = yield Request(self._node, {"f": f, "key": key, "argument": argument})
         if (
             f == "fail"
@@ -52,21 +58,26 @@ class ActorSystem(ReferenceSystem[Options]):
     recovery_bound_s = 10.0
     functions = frozenset(FUNCTIONS)
     checkers: Sequence[str] = ("actors",)
+    # Events that at least one run should reach, each with the fields of its trace record.
     goals: Mapping[str, Value] = {
         "message to a missing actor": {"event": "dead-letter"},
         "ask timed out": {"event": "resolved", "by": "timeout"},
         "log compacted": {"event": "compacted"},
     }
+    # A node whose status lacks this field counts as not answering.
     status_fields = frozenset({"busy"})
     node_options = Options
     bugs = BUGS
+    # Shrinking may lower this option as far as 2, so that logs are compacted sooner.
     thresholds: Mapping[str, int] = {"compact_records": 2}
 
     @property
     def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
         """Guarantees: which actors persist on every node, and the opening balance of accounts."""
-        single = (options.persisted for options in self.specific_options.values())
-        persisted = self.common_options.persisted.intersection(*single)
+        # `persisted` has the kinds of actor that survive a crash. Single nodes may override the
+        # common options, and a kind is promised only if all nodes persist it.
+        persisted_by_node = (options.persisted for options in self.specific_options.values())
+        persisted = self.common_options.persisted.intersection(*persisted_by_node)
         return {
             **collect_promises(self),
             "persisted": cast("Value", sorted(persisted)),
@@ -78,7 +89,7 @@ class ActorSystem(ReferenceSystem[Options]):
 
         Raises: UsageError for an operation that no actor supports, or options of an unknown node.
         """
-        self.options_at(topology)
+        self.options_at(topology)  # called only to validate the options
         unknown = sorted(set(vocabulary.functions) - self.functions)
         if unknown:
             message = f"actors have no operation {unknown[0]!r}; they have {', '.join(FUNCTIONS)}"
@@ -95,6 +106,10 @@ class ActorSystem(ReferenceSystem[Options]):
         for node in topology.nodes:
             if statuses[node]["busy"]:
                 return f"{node} has work in progress"
+
+        # A *life* identifies one run of an actor, from its start to its stop. "watched" has the
+        # life that each watcher knows, or None if it knows none yet. That must be the current life
+        # on the actor's *home*, the node on which it runs.
         for node, status in statuses.items():
             for path, life in cast("list[tuple[str, Value]]", status["watched"]):
                 home = statuses[home_of(path, tuple(sorted(topology.nodes)))]

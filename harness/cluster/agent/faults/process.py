@@ -44,6 +44,7 @@ AddressSanitizer, since sanitizers reserve terabytes of addresses."""
 def kill(request: dict[str, Any]) -> dict[str, Any]:
     """Kill daemons with SIGKILL; return the killed process ids by daemon."""
     _hold_down(request["names"])
+    # `identity` returns what a daemon's processes are found by, such as its keeper or its port.
     killed = {name: processes.kill_all(identity(name), KILL_LIMIT_S) for name in request["names"]}
     return {**killed, **_check_for_survivor(request)}
 
@@ -62,6 +63,7 @@ def terminate(request: dict[str, Any]) -> dict[str, Any]:
     name = request["name"]
 
     def send_signal() -> dict[str, Any]:
+        # `record` returns what the node stored about a daemon when it started or adopted it.
         signalled = processes.ask_to_end(identity(name), **record(name).get("stop", {}))
         deadline_s = time.monotonic() + scale_by_pace(request["grace_s"])
         return {**request, "signalled": signalled, "deadline_s": deadline_s}
@@ -104,6 +106,7 @@ def pause(request: dict[str, Any]) -> dict[str, Any]:
     _require_found(request["names"])
     paths.intend(INTENT)
     for name in request["names"]:
+        # This file tells later commands that a fault has paused the daemon.
         pause_mark(name).touch()
     paused = {name: processes.stop_all(identity(name), _STOP_LIMIT_S) for name in request["names"]}
     return {**paused, **_check_for_survivor(request)}
@@ -119,12 +122,18 @@ def resume(request: dict[str, Any]) -> dict[str, Any]:
             for process in processes.of_daemon(identity(name)):
                 process.send_signal(signal.SIGCONT)
         pause_mark(name).unlink(missing_ok=True)
+
+    # The intent covers all daemons of the node (`known`), so it stays while any is paused.
     if not any(has_paused_process(name) for name in known()):
         paths.forget(INTENT)
     return resumed
 
 
 def _require_found(names: list[str]) -> None:
+    """Refuse a fault on an adopted daemon whose processes could not be identified.
+
+    An *adopted* daemon is one that was running before the harness came.
+    """
     for name in names:
         if why := obstacle(name):
             raise RefusedError(f"the process that answers the clients of {name} is unknown: {why}")
@@ -138,8 +147,9 @@ def _check_for_survivor(request: dict[str, Any]) -> dict[str, Any]:
     ports = [(name, port) for name in request["names"] for port in record(name).get("ports", ())]
     daemon_pids = {pid for name in known() for pid in pids(name)} if ports else set()
     for name, port in ports:
-        if who := servers.stranger(Endpoint(request.get("address", ""), port), daemon_pids):
-            why = f"{who}, and {name} did not start it: let `argv` run the server itself"
+        # `stranger` describes a process that serves the port and belongs to no daemon.
+        if survivor := servers.stranger(Endpoint(request.get("address", ""), port), daemon_pids):
+            why = f"{survivor}, and {name} did not start it: let `argv` run the server itself"
             return {"unproved": f"the daemon {name} was hit, but {why}", "bypassed": True}
     return {}
 
@@ -170,7 +180,7 @@ COMMANDS = {
 
 
 def heal(_layer: str | None) -> list[str]:
-    """Resume every daemon.
+    """Resume every daemon, and return a line for each fault that was found, as in "paused db".
 
     Those that are held down stay down, since the node does not know whether they should run; the
     result names them. Adopted daemons, which ran before the harness came, are started again.
@@ -178,8 +188,10 @@ def heal(_layer: str | None) -> list[str]:
     undone = [f"paused {name}" for name in known() if has_paused_process(name)]
     resume({"names": known()})
     if HELD_DOWN in paths.intents():
-        killed = [name for name in down() if daemons.start_command(name)]
-        undone += [f"killed {name}" for name in daemons.restart({"names": killed})["started"]]
+        # `down` lists the daemons that are not alive. Only adopted ones have a start command.
+        restartable = [name for name in down() if daemons.start_command(name)]
+        restarted = daemons.restart({"names": restartable})["started"]
+        undone += [f"killed {name}" for name in restarted]
         undone += [f"left down {name}" for name in down()]
         paths.forget(HELD_DOWN)
     return undone

@@ -1,5 +1,8 @@
 """Breakpoints in the memory of traced processes, and how they are removed whatever happens; x86-64.
 
+The fault `thread-pause` uses breakpoints to stop threads at chosen lines of a daemon. The *tracer*
+is the process of the agent that is attached to the daemons by ptrace, and handles these stops.
+
 A breakpoint replaces the first byte of an instruction by `int3`. Without a tracer it kills the
 process that reaches it, so no breakpoint may outlive our tracer. Three things ensure that:
 
@@ -53,9 +56,11 @@ class _MappedFile(NamedTuple):
     """A file with breakpoints in the memory of one process."""
 
     file: code_files.CodeFile
+    """A mapping: `size` bytes of the file, from `offset` on, are in memory at `address`."""
     digest: str
 
     def address_of(self, offset: int) -> int | None:
+        """Return where an offset of the file is in memory; None if it is outside the mapping."""
         within = offset - self.file.offset
         return self.file.address + within if 0 <= within < self.file.size else None
 
@@ -123,11 +128,13 @@ class Breakpoints:
 
     def __init__(self) -> None:
         self._armed: defaultdict[str, set[int]] = defaultdict(set)
+        """By digest, the offsets at which breakpoints are wanted now."""
         self._ever_armed: defaultdict[str, set[int]] = defaultdict(set)
         """All offsets that were ever armed: a thread may report one that was removed just now."""
         self._originals: dict[str, mmap.mmap] = {}
         """The content of each file, which has the bytes that breakpoints replace."""
         self._memories: dict[int, _Memory] = {}
+        """By process id, the memory of each process that has a file with breakpoints."""
         self._stop_signal_by_thread: dict[int, _StopSignal] = {}
         self._is_lifted = False
 
@@ -235,6 +242,7 @@ class Breakpoints:
 
     def disarm_all(self) -> None:
         """Remove all breakpoints. A thread that has just reached one is still recognised."""
+        # `lift` restores the memory. Do not stay lifted, so that new breakpoints can be written.
         self.lift()
         self._is_lifted = False
         self._armed.clear()
