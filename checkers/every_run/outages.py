@@ -11,9 +11,12 @@ operation, such as `write`, to one node or to some keys. The fields `kind`, `nod
 ended.
 
 An `Item` has an outage, and the rule that excuses it or leaves it unproved. Without a rule, the
-outage is *proved*: the system is to blame. In the statistics of a verdict, a `recovery_s` of None
-means that the system did not recover. `figures()` makes a verdict with only statistics, to which a
-rule can then be applied.
+outage is *proved*: the system is to blame. For example, if all writes fail after healing, there may
+be items for `write`, for `write` at each node, and for single keys. If the first is proved, the
+report has one `no-recovery` for `write`. If none is, it lists their rules instead.
+
+`Service` views the history as arrays with an element for each operation, such as `is_ok`, or
+`is_final` for the final reads and retries. `outage.rows` are the indexes of the failures in them.
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ from splitbrain.service.probes import find_untried_writes
 NO_RECOVERY = "no-recovery"
 UNAVAILABLE_KEY = "unavailable-key"
 SHOWN = 3
+"""How many failing keys a message names."""
 
 
 class _Rank(IntEnum):
@@ -86,7 +90,7 @@ def _report_widest_proved(service: Service, ranked_items: Sequence[Item]) -> Ver
         return _report_no_recovery(service, widest, proved)
 
     # The run stops retrying as soon as the outage of one key is proved. Other failing keys may
-    # still be pending at that point, so list them too.
+    # still have needed more attempts for a proof (`is_pending`), so list them too.
     undecided = [item.outage for item in ranked_items if item.is_pending]
     alike = [outage for outage in proved + undecided if _get_scope(outage) == _get_scope(widest)]
     return _report_unavailable_keys(service, alike)
@@ -120,6 +124,7 @@ def report_times_and_omissions(service: Service) -> Iterator[Verdict]:
 
 
 def _measure_recovery_of_kinds(service: Service) -> Iterator[Verdict]:
+    """Yield `figures`, a verdict with only statistics, for each kind whose outage ended."""
     for kind in service.kind_masks:
         for outage in service.find_outages(kind=kind):
             began_at_healing = outage.from_ns == service.healed_ns
@@ -129,7 +134,8 @@ def _measure_recovery_of_kinds(service: Service) -> Iterator[Verdict]:
 
 def _report_untried_writes(service: Service) -> Iterator[Verdict]:
     served_at_end = service.is_ok[service.is_final].any()
-    if legacy.retries_only_reads(service.evidence) or not served_at_end:
+    is_old_run = legacy.retries_only_reads(service.evidence)
+    if is_old_run or not served_at_end:
         return
     if kinds := find_untried_writes(service):
         text = f"no {' or '.join(kinds)} was tried after healing, so that may still be broken"
@@ -189,7 +195,8 @@ def _report_without_anomaly(service: Service, items: Sequence[Item]) -> Verdict:
         text = _describe_key_outages(service, [other.outage for other in items])
         return item.rule.apply(figures(), f"{text}; {item.why}", excused=UNAVAILABLE_KEY)
     text = f"{_write_headline(outage)}{describe_errors(service, outage.rows)}; {item.why}"
-    # An explained outage, such as that of a removed node, is not a failure to recover.
+    # An explained outage, such as that of a removed node, is not a failure to recover. Any other
+    # that never ended is marked as one, by a `recovery_s` of None.
     is_still_out = outage.served_again_ns is None and item.rule is not Rule.EXPLAINED_OUTAGE
     verdict = figures(recovery_s=None) if is_still_out else figures()
     return item.rule.apply(verdict, text, excused=NO_RECOVERY)
@@ -209,7 +216,7 @@ def _report_no_recovery(service: Service, outage: Outage, all_proved: Sequence[O
     )
     # The anomaly may be withdrawn later if the machine was overloaded. `prompt_refusals` argues
     # against that, because overload does not explain requests that were refused at once. It is left
-    # at 0 if the system came back by itself before the next fault.
+    # at 0 if the system came back by itself before the next fault, which ends `outage.period`.
     recovered_by_itself = (
         outage.served_again_ns is not None and outage.served_again_ns <= outage.period.until_ns
     )
@@ -294,8 +301,9 @@ def _describe_key_outages(service: Service, outages: Sequence[Outage]) -> str:
 
 def _report_unavailable_keys(service: Service, outages: Sequence[Outage]) -> Verdict:
     report = f"; the system reports: {service.unsettled_reason}" if service.unsettled_reason else ""
-    nodes = service.history.node.items
-    last_at_each_node = {nodes[row]: row for row in outages[0].rows.tolist()}
+    # As examples, show the last failure of the first outage at each node.
+    node_by_row = service.history.node.items
+    last_at_each_node = {node_by_row[row]: row for row in outages[0].rows.tolist()}
     rows = np.unique(np.concatenate([outage.rows for outage in outages]))
     anomaly = Anomaly(
         name=UNAVAILABLE_KEY,

@@ -2,7 +2,11 @@
 
 All four session guarantees come down to that. A session *knows* the writes that it has read if
 `covers_reads` is set, and otherwise those that it has made. A read is compared either with its own
-session, or with the part of another session that it has seen (`SeenSessions`).
+session, or with the part of another session that it has seen (`SeenSessions`):
+
+                            `find_missed_in_session`  `find_missed_across_sessions`
+    without `covers_reads`  read your writes          monotonic writes
+    with `covers_reads`     monotonic reads           writes follow reads
 
 For example, with `covers_reads`, one session reads a key three times:
 
@@ -14,15 +18,12 @@ For example, with `covers_reads`, one session reads a key three times:
 For the read at position 2, a binary search finds the line before it. There the session knew version
 8, which is newer than 6, so the read is *stale*: it *missed* that write.
 
-The terms are:
+The operations are parallel arrays in `past.accesses`, and an *entry* is an index into them. The
+*source* of a read is the entry that wrote its value, or -1 for the initial value.
 
-- *entry*: the index of an operation in `Accesses`.
-- *source*: the entry that wrote a read's value, or -1 for the initial value.
-- *position*: the index of an entry within its session.
-- *causal rank*: the index of an entry in a topological sort of causal order.
-- *version*: the number that the system gave an operation in its reply, such as a revision. A key is
-  *trusted* if its versions can be used.
-- *packed*: two integers stored as `first * limit + second`, so that one binary search handles both.
+If the system's replies have usable versions for a key, such as revisions, the key is *trusted*, and
+the versions say which write is newer. Otherwise a write is newer if it follows the other in causal
+order (`Past`), which combines the order of each session with the edges from sources to their reads.
 """
 
 from __future__ import annotations
@@ -65,8 +66,9 @@ class KnownWrites:
     group, one binary search shows whether a session knew a newer write than a read returned.
 
     That maximum is of the *recency* of the writes: the rank of the version if the key is trusted,
-    and else the causal rank. A newer write always has a higher recency. Without versions, a
-    concurrent write may have one too, so `_record_ancestry` must confirm that the write is newer.
+    and else the *causal rank*, the index in a topological sort of causal order. A newer write
+    always has a higher recency. Without versions, a concurrent write may have one too, so
+    `_record_ancestry` must confirm that the write is newer.
     """
 
     def __init__(self, past: Past, versions: Versions, *, covers_reads: bool) -> None:
@@ -81,6 +83,9 @@ class KnownWrites:
         # A detached entry has an unknown outcome, and may take effect after the later operations of
         # its session. So those operations are allowed to miss it.
         entries = entries[~program.detached[entries]]
+
+        # Sort the records. Key, session and position are packed into one integer, like digits: with
+        # 10 sessions of up to 100 positions, key 3, session 2 and position 7 give 3207.
         group = self._pack_group(accesses.session[entries], accesses.key[entries])
         packed_positions = group * self._position_limit + program.position[entries]
         order = np.argsort(packed_positions, kind="stable")
@@ -100,7 +105,7 @@ class KnownWrites:
 
     @cached_property
     def _record_ancestry(self) -> Ancestry:
-        """Causal order with one extra node for each record.
+        """A reachability index of causal order, with one extra node for each record.
 
         It answers in one query whether any write of a group, up to some record, is newer than a
         given source. A record's node follows the node of the previous record in its group, and the
@@ -113,17 +118,21 @@ class KnownWrites:
         previous_record = np.where(continues_group, record_node - 1, -1)
         graph = past.build_graph()
         write = self._write_by_record
-        tail = np.concatenate(
+
+        # The edges of causal order, and then three edges into each record's node. A write has a
+        # source if it also read, as a compare-and-set does.
+        edge_from = np.concatenate(
             [graph.tail, previous_record, past.previous[write], past.accesses.source[write]]
         )
-        head = np.concatenate([graph.head, record_node, record_node, record_node])
-        exists = tail >= 0  # a missing predecessor is negative
+        edge_to = np.concatenate([graph.head, record_node, record_node, record_node])
+        exists = edge_from >= 0  # a missing predecessor is negative
+        edges = edge_from[exists], edge_to[exists]
 
         # `Ancestry` takes a hint for its topological sort. Doubling the ranks of the entries leaves
         # a free place after each entry, which the node of its record gets.
         entry_place = 2 * past.ancestry.rank
         record_place = entry_place[self._entry_by_record] + 1
-        return Ancestry((tail[exists], head[exists]), hint=np.append(entry_place, record_place))
+        return Ancestry(edges, hint=np.append(entry_place, record_place))
 
     def _pack_group(self, session: Integers, key: Integers) -> Integers:
         group: Integers = key * self.past.accesses.session_count + session
@@ -151,6 +160,8 @@ class KnownWrites:
         better_informed = self._list_better_informed_sessions(all_reads)
         candidates = better_informed.choose_shorter(seen.list_sessions(all_reads))
 
+        # Check the pairs of a read and a session in batches. Of each session, only the part counts
+        # that precedes the latest write which the reader has seen from it.
         batches = [
             self._find_stale_reads(reads, sessions, seen.count_seen_entries(reads, sessions))
             for reads, sessions in candidates.pair_with(all_reads)
@@ -168,6 +179,9 @@ class KnownWrites:
 
         Sort the records of the read's key by causal rank. The list has the sessions of a range of
         them: from the first whose write is more recent than the read's source, up to the read.
+
+        For example, the sessions a, b, c and d knew the versions 5, 8, 6 and 9, in that order. A
+        read of version 6 between c and d gets the list [b, c]. `_find_stale_reads` rules out c.
         """
         accesses = self.past.accesses
         causal_rank = self.past.ancestry.rank
@@ -191,17 +205,20 @@ class KnownWrites:
         return SessionLists(accesses.session[entries], start, np.maximum(0, end - start))
 
     def _find_stale_reads(
-        self, reads: Integers, session: Integers, limit: Integers
+        self, reads: Integers, session: Integers, end_position: Integers
     ) -> tuple[Integers, Integers]:
-        """Return the reads that saw an older write than `session` knew before position `limit`.
+        """Return the reads that saw an older write than `session` knew before `end_position`.
 
-        Each read is returned once, together with that session's last record before the limit.
+        The arguments are parallel arrays. Each stale read is returned once, together with that
+        session's last record for the key before `end_position`.
         """
         accesses = self.past.accesses
-        start = self._pack_group(session, accesses.key[reads]) * self._position_limit
-        record = find_last_in_range(self._packed_positions, start, limit)
-        reads = reads[record >= 0]
-        record = record[record >= 0]
+        group_start = self._pack_group(session, accesses.key[reads]) * self._position_limit
+        record = find_last_in_range(self._packed_positions, group_start, end_position)
+        knew_key = record >= 0
+        reads = reads[knew_key]
+        record = record[knew_key]
+
         source = accesses.source[reads]
         is_stale = self._max_recency_by_record[record] > self._recency_by_entry[source]
 

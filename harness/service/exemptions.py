@@ -81,6 +81,8 @@ class Exemption:
     scope: Scope
     evidence: Callable[[Circumstances, Outage], bool]
     rule: Rule
+    """What becomes of the outage. `EXPLAINED_OUTAGE` excuses it, `OUTAGE_AT_END` and `EXCUSED_KEYS`
+    give a warning, and `UNPROVED_OUTAGE` makes the verdict unknown."""
     reason: str
     """The text for the report. It may name the outage's {node} and {kind}."""
 
@@ -198,7 +200,9 @@ def _is_replica_missing(run: Circumstances, _outage: Outage) -> bool:
     return bool(run.nodes.damaged or run.nodes.down_without_blame or run.nodes.down_at_end)
 
 
-# Evidence about refusals. A kind is *declared* if a `Function` states what it does.
+# Evidence about refusals. A kind is *declared* if the workload states what it does, as in
+# `Function(name="buy", writes=True)`. An outage ends with *proper refusals* if each node's last
+# reply is one that a healthy system may give, unlike a timeout.
 
 
 def _is_sold_out(run: Circumstances, outage: Outage) -> bool:
@@ -223,9 +227,9 @@ def _is_declared_refusal(run: Circumstances, outage: Outage) -> bool:
 
 
 def _is_refused_without_fault(run: Circumstances, outage: Outage) -> bool:
-    return run.refusals.ends_with_proper_refusals(outage) and not run.refusals.began_with_fault(
-        outage
-    )
+    """Return whether proper refusals began by themselves. Selling out at a fault is suspicious."""
+    refusals = run.refusals
+    return refusals.ends_with_proper_refusals(outage) and not refusals.began_with_fault(outage)
 
 
 def _is_legacy_refusal(run: Circumstances, outage: Outage) -> bool:
@@ -241,6 +245,7 @@ def _follows_declared_removal(run: Circumstances, outage: Outage) -> bool:
 
 def _looks_like_missing_key(run: Circumstances, outage: Outage) -> bool:
     """Return whether the failures may be the client's way to say "no such key" or "empty"."""
+    # If the system itself reports that it has not settled, the keys may really be unavailable.
     if run.service.is_unsettled_but_serving:
         return False
     return run.refusals.seems_removed(outage) or run.refusals.seems_empty(outage)

@@ -4,19 +4,21 @@ Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency", POPL 20
 unique values is causally consistent (CC), convergent (CCv) or causal memory (CM) if and only if it
 has none of the bad patterns of that model.
 
-Causal memory (Ahamad, Neiger, Burns, Kohli and Hutto 1995) lets each session have its own order of
-the writes, which must explain all reads of that session. So each session is checked separately. Its
-reads imply that some writes precede others. These *derived* edges are added to causal order, which
-may imply further ones, until no new edge appears.
+The *source* of a read is the write that it returned. *Causal order* (CO) is the transitive closure
+of *program order*, the order within a session, and of the edges from each source to its reads. A
+read *knows* the writes that precede it in causal order. It *missed* a write of its key if it knows
+that write and its source does not. For example:
 
-An *entry* is the index of an operation in `Accesses`, and the *source* of a read is the write
-that it returned. A read *knows* the writes that precede it in causal order. It *missed* a write of
-its key if it knows that write and its source does not.
+    session 1:  write x=1, write x=2
+    session 2:  read x=2, read x=1
 
-*Program order* is the order within a session. *Causal order* (CO) is the transitive closure of
-program order and of the edges from each source to its reads. A read is *stale* if it missed a write
-that follows its source. Other missed writes are *concurrent*. The initial value precedes all
-writes, and a read of it has a negative source.
+The last read missed x=2. It is *stale*, because that write follows its source. Had a third session
+written x=2, the two writes would be *concurrent*, and the read would only imply that x=2 came
+first. Such an implied order is a *derived* edge.
+
+In the code, `past` is the causal order, and `case` is the history with methods that describe its
+operations. An *entry* is the index of an operation in the arrays of `case.accesses`. The initial
+value precedes all writes, and a read of it has a negative source.
 
 The patterns, by the names of their anomalies, are:
 
@@ -60,6 +62,22 @@ _DERIVED_EDGE_COST = 2
 order costs 0, and an edge from a source to its read costs 1."""
 
 
+class _StaleProof(NamedTuple):
+    """The two causal paths, as lists of entries, that show a read to be stale."""
+
+    source_to_write: list[int]
+    """The path from the source to the missed write. It is empty for an initial value."""
+    write_to_read: list[int]
+
+    @property
+    def read(self) -> int:
+        return self.write_to_read[-1]
+
+    @property
+    def entry_count(self) -> int:
+        return len({*self.source_to_write, *self.write_to_read})
+
+
 def check_causal_order(
     case: RegisterHistory, past: Past, findings: AnomalyCollector
 ) -> MissedWrites | None:
@@ -69,7 +87,7 @@ def check_causal_order(
     is not causally consistent.
     """
     missed = past.find_missed()
-    if missed is None:
+    if missed is None:  # causal order has a cycle
         findings.extend(_explain_causal_cycles(case, past))
         return None
     if len(missed.stale):
@@ -98,6 +116,7 @@ def _add_stale_reads(
     case: RegisterHistory, past: Past, missed: MissedWrites, findings: AnomalyCollector
 ) -> None:
     """Add WriteCOInitRead and WriteCORead: reads of values overwritten in their own past."""
+    # `missed` has pairs of a read and a write as two arrays, and `stale` has indexes into them.
     read = missed.read[missed.stale]
     write = missed.write[missed.stale]
 
@@ -112,22 +131,6 @@ def _add_stale_reads(
         proofs = _prove_stale_reads(past, read[mask], write[mask])
         anomalies = [_explain_stale_read(case, name, proof) for proof in proofs]
         findings.extend(anomalies, int(mask.sum()))
-
-
-class _StaleProof(NamedTuple):
-    """The two causal paths, as lists of entries, that show a read to be stale."""
-
-    source_to_write: list[int]
-    """The path from the source to the missed write. It is empty for an initial value."""
-    write_to_read: list[int]
-
-    @property
-    def read(self) -> int:
-        return self.write_to_read[-1]
-
-    @property
-    def entry_count(self) -> int:
-        return len({*self.source_to_write, *self.write_to_read})
 
 
 def _prove_stale_reads(past: Past, reads: Integers, missed_writes: Integers) -> list[_StaleProof]:
@@ -175,6 +178,7 @@ def find_conflicting_orders(
     read, write = missed.concurrent
     if not len(read):
         return []
+    # Extend causal order by a derived edge from each missed write to the read's source.
     edges = past.build_graph((write, case.accesses.source[read], _DERIVED_EDGE_COST))
     components = find_cyclic_components(edges, approximate_order(case.accesses))
     return [
@@ -255,6 +259,10 @@ def check_causal_memory(
 ) -> Iterator[Anomaly]:
     """Yield an anomaly for each session that violates causal memory, up to `PROOFS_SHOWN`.
 
+    Causal memory (Ahamad, Neiger, Burns, Kohli and Hutto 1995) lets each session have its own order
+    of the writes, which must explain all its reads. So each session is checked separately. Its
+    derived edges are added to causal order, which may imply further ones, until none is new.
+
     missed: the writes missed in plain causal order. A session that missed none needs no check.
     """
     if past.program.has_many_chains:
@@ -329,6 +337,7 @@ class _Session:
         """Derive edges until there are no more, or one of them is impossible."""
         accesses = self._case.accesses
         while True:
+            # Compute vector clocks for causal order together with the edges derived so far.
             session_clocks = compute_clocks(
                 self._past.program,
                 np.concatenate([self._later_ends, self._derived.after]),

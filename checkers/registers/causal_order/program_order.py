@@ -10,8 +10,6 @@ For example, in one session:
     0  write(1)               no        0         none
     1  write(2), timed out    yes       1         0
     2  write(3)               no        1         0
-
-A *chain* is a component of a vector clock. Each session needs one, and each detached entry may too.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from splitbrain.checkers.registers.causal_order.reads_from import Accesses
 from splitbrain.core.columns import Booleans, Integers
 
 WIDE = 64
-"""With more chains than this, clocks take longer than `Ancestry`."""
+"""Vector clocks with more components than this are slower than the graph search in ancestry.py."""
 
 NONE = -1
 """Stands for an entry, chain, position or row that does not exist, or is not known yet."""
@@ -32,9 +30,10 @@ NONE = -1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Program:
-    """The order of each session."""
+    """The order of each session. All arrays but `order` are indexed by entry."""
 
     session: Integers
+    """The session of each entry, numbered from 0."""
     position: Integers
     """Index of an entry in its session. For detached entries, how many operations of the session
     precede them."""
@@ -49,15 +48,23 @@ class Program:
 
     @property
     def has_many_chains(self) -> bool:
-        """Whether clocks may need too many chains."""
+        """Whether vector clocks may be too wide for this history.
+
+        A clock has a component for each *chain* of entries that follow each other. Each session is
+        a chain, and each detached entry may need one of its own.
+        """
         return self.session_count + int(self.detached.sum()) > WIDE
 
     @property
     def previous(self) -> Integers:
         """The entry before each in its session, -1 for the first."""
         previous = np.full(len(self.session), NONE, np.int64)
-        same_session = self.session[self.order][1:] == self.session[self.order][:-1]
-        previous[self.order[1:][same_session]] = self.order[:-1][same_session]
+
+        # An attached entry follows its left neighbour in `order`, if they share a session.
+        left = self.order[:-1]
+        right = self.order[1:]
+        same_session = self.session[left] == self.session[right]
+        previous[right[same_session]] = left[same_session]
 
         # A detached entry follows the last attached entry before it.
         session_starts = np.searchsorted(self.session[self.order], np.arange(self.session_count))
@@ -72,13 +79,17 @@ def build_program(accesses: Accesses) -> Program:
     session = accesses.session
     count = len(accesses)
     by_session = np.argsort(session, kind="stable")
+    sorted_session = session[by_session]
+
+    # An entry ends its session if the next one in `by_session` belongs to another.
     ends_session = np.ones(count, np.bool_)
-    ends_session[by_session[:-1]] = session[by_session][1:] != session[by_session][:-1]
+    ends_session[by_session[:-1]] = sorted_session[1:] != sorted_session[:-1]
     detached = accesses.unknown & ~ends_session
 
-    # The position of an entry is the number of attached entries before it in its session.
+    # The position of an entry is the number of attached entries before it in its session. Count
+    # them across all sessions, and subtract the count at the session's first entry.
     attached = ~detached[by_session]
-    session_start = np.searchsorted(session[by_session], session[by_session])
+    session_start = np.searchsorted(sorted_session, sorted_session)
     attached_before: Integers = np.cumsum(attached) - attached
     position = np.empty(count, np.int64)
     position[by_session] = attached_before - attached_before[session_start]
