@@ -2,6 +2,10 @@
 
 Only the workloads that differ from our ordinary ones are here. Most differ by using a single object
 instead of many keys. In their names, G means grow-only, and PN positive and negative.
+
+In each class, `operations` returns the load and `final` the reads after healing. Most loads are
+`Numbered`, which calls a function with 1, 2, 3 and so on for each `Invocation(f, key, argument)`.
+`judges` returns the main checkers, by default the one that `checker` names.
 """
 
 from __future__ import annotations
@@ -43,7 +47,7 @@ class Echo(KeyedWorkload[NoParameters]):
         Function(name="echo", argument=Kind.VALUE, result=Kind.VALUE), keyed=False
     )
     parameters = NoParameters
-    needs_contention = False
+    needs_contention = False  # a run can be valid even if no operations overlap
     checker = f"{_CHECKERS}.data_types.echo:Echo"
     floor = _FLOOR
 
@@ -68,6 +72,7 @@ class GSet(KeyedWorkload[ConvergingParameters]):
     parameters = ConvergingParameters
     needs_contention = False  # nodes need only agree in the end
     checker = f"{_CHECKERS}.data_types.set:Set"
+    # The parameter `consistency` is passed to the checker, and is the level that the run tests.
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
     floor = _FLOOR
@@ -76,8 +81,9 @@ class GSet(KeyedWorkload[ConvergingParameters]):
     further_checkers: ClassVar[Sequence[str]] = (f"{_CHECKERS}.data_types.propagation:Propagation",)
 
     def change(self, number: int, rng: Keyed) -> Invocation:
-        """Return an operation that changes the object: here the first one of the vocabulary."""
-        return Invocation(next(iter(self.vocabulary.functions)), None, number)
+        """Return an operation that changes the object: here an `add` or a `broadcast`."""
+        first_function = next(iter(self.vocabulary.functions))
+        return Invocation(first_function, None, number)
 
     def operations(self, load: Load, parameters: ConvergingParameters, rng: Keyed) -> Generator:
         def make_operation(number: int) -> Invocation:
@@ -87,6 +93,7 @@ class GSet(KeyedWorkload[ConvergingParameters]):
         return at_rate(Numbered(make_operation), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
+        # Each client tries to read until it succeeds, at most `FINAL_TRIES` times.
         return each_worker(until_ok(limit(repeat(once("read")), FINAL_TRIES)))
 
     def judges(self, parameters: ConvergingParameters) -> Sequence[Checker]:
@@ -139,6 +146,7 @@ class Kafka(Logs):
     def operations(self, load: Load, parameters: LogParameters, rng: Keyed) -> Generator:
         log_count = parameters.concurrent_keys or 4
         send_weight = parameters.sends
+        # `load.functions` has the operations that the system supports.
         has_queries = load.functions is None or "committed" in load.functions
         # The load uses one group of `log_count` logs at a time. `log_groups.of(number)` returns the
         # index of the group that the operation with this number uses.

@@ -2,6 +2,7 @@
 
 Each key names a family: a supervisor and its worker actor, which keeps a counter in memory. The
 operation `fail` makes the worker fail, with a directive that tells the supervisor what to do.
+Meanwhile clients increment and read the counter.
 """
 
 from __future__ import annotations
@@ -45,10 +46,13 @@ class Supervision(KeyedWorkload[SupervisionParameters]):
     """Volatile counters whose actors fail on purpose."""
 
     name = "supervision"
-    can_resume = False  # it stops actors on purpose, so that some operations must fail
+    # Other loads resume after the final reads, to prove that all operations work again. This one
+    # stops actors on purpose, so that some operations must fail.
+    can_resume = False
     vocabulary = Vocabulary.of(READ, INCREMENT, FAIL, STOP)
     parameters = SupervisionParameters
     checker = "splitbrain.checkers.data_types.counter:Counter"
+    # The values that hunts may try besides the defaults.
     drawable_parameters = {
         "ops_per_family": (20, 1000),
         "concurrent_families": (1, 5),
@@ -60,8 +64,9 @@ class Supervision(KeyedWorkload[SupervisionParameters]):
         weights = (parameters.increments, parameters.reads, parameters.failures, parameters.stops)
         cumulative_weights = (*accumulate(weights),)
 
-        def make_family_generator(family_rng: Keyed, _: int) -> Generator:
+        def make_family_generator(family_rng: Keyed, _family_number: int) -> Generator:
             def make_operation(number: int) -> Invocation:
+                # With the default weights, the draws 0 to 7 increment, 8 to 11 read, and so on.
                 # `number` and `-number` label two independent draws; they are not bounds.
                 draw = family_rng.integer(cumulative_weights[-1], number)
                 f = FUNCTIONS[bisect_right(cumulative_weights, draw)]
@@ -70,5 +75,7 @@ class Supervision(KeyedWorkload[SupervisionParameters]):
 
             return Numbered(make_operation)
 
+        # `key_by_key` splits the clients among the families in use, and fills in keys such as
+        # "family/3". Without an `unknown_limit`, timeouts do not retire a family early.
         keys = parameters.concurrent_families, parameters.ops_per_family
         return key_by_key(load, rng, "family", keys, make_family_generator, unknown_limit=None)

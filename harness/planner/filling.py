@@ -25,7 +25,7 @@ from splitbrain.planner.times import MAX_LOAD_SHARE_OF_HUNT
 from splitbrain.values.sizes import KIB, MIB
 
 ON_ONE_NODE = (3, 5)
-"""The number of the first run that fills the system, and the interval between such runs."""
+"""The first run that fills a single node, and the interval: the runs 3, 8, 13 and so on."""
 WITH_PEERS = (7, 12)
 """The corresponding numbers for a cluster, in which a hunt has much else to test."""
 FILLING_FIRST_S = (15.0, 45.0)
@@ -78,15 +78,25 @@ def with_fill_size_and_time(
     """
     load_s = plan.time_limit_s
     if choose_fill_profile(fill).fills_first and "time_limit_s" not in fixed:
-        # Only fills 1, 3, 5 and so on get here, and they alternate between the lengths.
-        wanted_s = FILLING_FIRST_S[fill // 2 % len(FILLING_FIRST_S)]
-        if most_bytes is not None:
-            wanted_s = min(wanted_s, most_bytes * plan.node_count / BYTES_PER_S)
-        load_s = max(load_s, min(wanted_s, MAX_LOAD_SHARE_OF_HUNT * hunt_s))
-    wanted_bytes = int(min(load_s, max(FILLING_FIRST_S)) * BYTES_PER_S / plan.node_count)
-    return replace(
-        plan, time_limit_s=load_s, fill_bytes=min(wanted_bytes, most_bytes or wanted_bytes)
-    )
+        wanted_s = _choose_fill_duration_s(fill, most_bytes, plan.node_count)
+        affordable_s = MAX_LOAD_SHARE_OF_HUNT * hunt_s
+        load_s = max(load_s, min(wanted_s, affordable_s))
+
+    # The rate is divided among the nodes: in 15 s, clients write 480 MiB to one, or 160 to three.
+    filling_s = min(load_s, max(FILLING_FIRST_S))
+    fill_bytes = int(filling_s * BYTES_PER_S / plan.node_count)
+    if most_bytes:
+        fill_bytes = min(fill_bytes, most_bytes)
+    return replace(plan, time_limit_s=load_s, fill_bytes=fill_bytes)
+
+
+def _choose_fill_duration_s(fill: int, most_bytes: int | None, node_count: int) -> float:
+    """Return the next of `FILLING_FIRST_S`, or less if `most_bytes` are written sooner."""
+    earlier_turns = fill // 2  # only the fills 1, 3, 5 and so on have `FILLING_FIRST`
+    duration_s = FILLING_FIRST_S[earlier_turns % len(FILLING_FIRST_S)]
+    if most_bytes is None:
+        return duration_s
+    return min(duration_s, most_bytes * node_count / BYTES_PER_S)
 
 
 def delay_faults_until_filled(plan: Plan) -> Plan:
@@ -94,6 +104,7 @@ def delay_faults_until_filled(plan: Plan) -> Plan:
     if not plan.scenarios:
         return plan
     writes = round(CALM_SHARE * plan.fill_bytes / WRITE_BYTES)
-    wait = AwaitWrites(writes, round(CALM_SHARE * plan.time_limit_s, 3))
+    longest_wait_s = round(CALM_SHARE * plan.time_limit_s, 3)
+    wait = AwaitWrites(writes, longest_wait_s)
     first, *others = plan.scenarios
     return replace(plan, scenarios=(structs.replace(first, steps=(wait, *first.steps)), *others))

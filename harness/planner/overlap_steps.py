@@ -4,6 +4,9 @@ Each function appends steps to `writer`, and a run plays them later. `kind` is t
 test, and `who` names the nodes to hit, such as `LEADER`. Injecting a fault returns its id.
 The target `{"same": id}` means the nodes of that fault. With `params=None`, the parameters are
 drawn. `let_react` keeps a fault for as long as the system needs to react to it.
+
+`writer.sleep(least_s, most_s)` adds a wait of random length. `SOME_REQUESTS` is such a range, long
+enough for each node to get requests, and `INSTANT` is one below most timeouts.
 """
 
 from __future__ import annotations
@@ -38,7 +41,11 @@ IDLE_S = 35.0
 
 
 def overlap_faults(writer: StepWriter, kind: FaultKind, who: str) -> None:
-    """Begin and heal random faults while others last. Skip any that cannot be aimed."""
+    """Add a *burst*: begin and heal random faults while others last.
+
+    The faults are of `kind`, or of the run's simplest kind for each of these effects: crashes,
+    pauses, partitions, disturbed packets and membership changes.
+    """
     # A kind that is listed twice is drawn more often. `PARTITION` is also part of
     # `SILENCING_EFFECTS`, and is repeated because partitions have the most variants. `kind` is
     # repeated because two overlapping faults of the same kind most often cause trouble.
@@ -47,12 +54,14 @@ def overlap_faults(writer: StepWriter, kind: FaultKind, who: str) -> None:
         kind,
         kind,
     ]
+    # Leave out faults such as reboots, which cannot be kept active.
     kinds = [other for other in kinds if not other.ends_by_itself]
     active = [writer.inject_and_wait(kind, who)]
     for _ in range(BURST_FAULTS if kinds else 0):
         writer.sleep(writer.times.failover_s / 20, writer.times.failover_s)
         if len(active) == BURST_WIDTH or (active and writer.has_chance(1, out_of=2)):
-            writer.steps.append(Heal(active.pop(writer.next_rng().integer(len(active)))))
+            random_index = writer.next_rng().integer(len(active))
+            writer.steps.append(Heal(active.pop(random_index)))
         if fault := _begin_on_random_nodes(writer, writer.next_rng().choice(kinds)):
             active.append(fault)
     writer.sleep(*SOME_REQUESTS)
@@ -69,6 +78,7 @@ def _begin_on_random_nodes(writer: StepWriter, kind: FaultKind) -> str | None:
         return None
 
     target = drawn.target
+    # If the system can go on without some of its nodes, hit only a part of them.
     if who == ALL and kind.has_spare_node and kind.effect != PARTITION:
         target = restrict_to_role(kind.role, writer.next_rng().choice(("minority", "majority")))
     return writer.begin_fault(kind, target, drawn.params)
@@ -78,6 +88,7 @@ def hit_beside_other_fault(writer: StepWriter, kind: FaultKind, who: str) -> Non
     """Inject a fault with the effect `situation.other`, and then hit its nodes with `kind`.
 
     A node that `kind` has paused or crashed mostly returns while it still has the first fault.
+    For example: skew the leader's clock, crash that node, and restart it with the wrong clock.
     """
     first_kind = writer.select_simplest_kinds(writer.situation.other)[0]
     # A node whose disk refuses writes may exit, and leave nothing to hit.
@@ -101,6 +112,7 @@ def hit_beside_other_fault(writer: StepWriter, kind: FaultKind, who: str) -> Non
 
     second_fault = writer.inject_and_wait(kind, who, {"same": first_fault})
     if kind.effect == CLOCK:
+        # The first fault is a partition here. Keep both until the system has reacted to that.
         let_react(writer, first_kind, who, first_fault)
         return
 

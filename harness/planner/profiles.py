@@ -4,6 +4,9 @@ A *profile* says how fast and what the clients of a run send, and which faults a
 constants below are the profiles, each with the reason why it finds bugs. A *chain* is a scenario in
 which several leaders fail in a row. `ACCUMULATING_WORKLOADS`, such as a set, show every
 lost write. `CATCH_UP_WORKLOADS` have cheap writes, of which a node can miss thousands.
+
+`choose_by_share` rotates through the general profiles. Other modules of the planner decide when a
+run gets one of those for chains or for filling.
 """
 
 from __future__ import annotations
@@ -48,7 +51,9 @@ class Profile:
     is_heavy: bool = False
     """Whether clients send at the cluster's full rate."""
     has_one_key: bool = False
+    """All clients use the same key at a time."""
     has_many_keys: bool = False
+    """Several keys are in use at a time, and each is soon replaced by a new one."""
     has_many_clients: bool = False
     has_chains: bool = False
     """Whether the faults are chains of failovers; see `chain_writer.py`."""
@@ -85,7 +90,10 @@ class Profile:
 
     @property
     def allows_survey(self) -> bool:
-        """Whether the load is plain and light enough to measure how each node's absence shows."""
+        """Whether the load is plain and light enough for a survey.
+
+        A *survey* measures how the absence of each node affects the clients.
+        """
         return not (self.is_heavy or self.fills or self.has_chains)
 
     def allows(self, kind: FaultKind) -> bool:
@@ -97,14 +105,14 @@ class Profile:
         return is_listed or (self.has_chains and not kind.is_built_in)
 
 
-_IN_CHAINS = (PAUSE, PARTITION, PACKETS, MEMBERS, ADMIN)
-_WITH_CRASHES = (*_IN_CHAINS, CRASH)
-_WITHOUT_CRASHES = (*_IN_CHAINS, THREAD_PAUSE)
+_EFFECTS_OF_ALL_CHAINS = (PAUSE, PARTITION, PACKETS, MEMBERS, ADMIN)
+_WITH_CRASHES = (*_EFFECTS_OF_ALL_CHAINS, CRASH)
+_WITHOUT_CRASHES = (*_EFFECTS_OF_ALL_CHAINS, THREAD_PAUSE)
 
 
 LIGHT = Profile()
 """Most bugs need few operations, and a light load leaves room for more clusters."""
-MANY_CLIENTS = replace(LIGHT, has_many_clients=True, fixed=("parameters",), workloads=(REGISTER,))
+MANY_CLIENTS = Profile(has_many_clients=True, fixed=("parameters",), workloads=(REGISTER,))
 """If there are few clients, all of them soon block during a stall, which takes the load off the
 system. Many clients go on sending, as real users do, and so sustain a retry storm. The workload's
 parameters stay at their defaults, with which only a few clients share each key."""
@@ -136,14 +144,18 @@ CHAIN_PROFILES = (
     _MEMORY_CHAINS,
 )
 """Runs with chains take turns with these. Most look for lost writes, the others for stale reads."""
-HEAVY = replace(WRITING, is_heavy=True)
+HEAVY = Profile(mostly_writes=True, is_heavy=True)
 """Logs grow quickly, so that there are snapshots and compactions."""
-FAR_BEHIND = replace(HEAVY, leaves_follower_far_behind=True, workloads=CATCH_UP_WORKLOADS)
+FAR_BEHIND = Profile(
+    mostly_writes=True, is_heavy=True, leaves_follower_far_behind=True, workloads=CATCH_UP_WORKLOADS
+)
 """A follower misses most of the load, and then needs a snapshot."""
-IDLING = replace(WRITING, idles=True, workloads=ACCUMULATING_WORKLOADS)
+IDLING = Profile(mostly_writes=True, idles=True, workloads=ACCUMULATING_WORKLOADS)
 """The clients are cut off for a long time before a crash. This can find the system with an empty
 log, which never happens under a steady load."""
-SINGLE_NODE = replace(HEAVY, uses_one_node=True, workloads=ACCUMULATING_WORKLOADS)
+SINGLE_NODE = Profile(
+    mostly_writes=True, is_heavy=True, uses_one_node=True, workloads=ACCUMULATING_WORKLOADS
+)
 """No other node repairs what this one loses."""
 RACING_TRANSACTIONS = Profile(
     is_heavy=True,
@@ -163,7 +175,7 @@ RACING_ON_ONE_KEY = replace(_RACING, has_one_key=True, workloads=(REGISTER,))
 RACING_ON_MANY_KEYS = replace(_RACING, has_many_keys=True)
 """A race during a flush to disk damages data that was written earlier. With only one key, the next
 write would soon replace that data and hide the damage."""
-FILLING = replace(WRITING, fills=True, has_many_keys=True, workloads=(REGISTER,))
+FILLING = Profile(mostly_writes=True, fills=True, has_many_keys=True, workloads=(REGISTER,))
 """Faults interrupt large writes, which bypass buffers, and the rotation of small log segments."""
 FILLING_FIRST = replace(FILLING, is_heavy=True, fills_first=True, effects=(CRASH, ADMIN))
 """The system gets so much data that it rotates log segments and merges tables even with its default
@@ -178,14 +190,17 @@ with more clients the check for linearizability takes minutes."""
 SLOW_FAILOVER_S = 5.0
 """With a slower failover, most of a run with faults is an outage."""
 MANY_CLIENTS_USES = (2, 5)
-"""The uses of `LIGHT`, from 1 in each round of `choose_by_share`, that become `MANY_CLIENTS`."""
+"""In each round of `choose_by_share`, the 2nd and 5th light runs get `MANY_CLIENTS` instead."""
 FIRST_FAR_RUN = 10
 """The earliest run with `FAR_BEHIND`. It spends most of a minute on one fault, so the quick
 situations come first."""
 
 
 def choose_by_share(number: int, failover_s: float, weights: Weights) -> Profile:
-    """Return the profile of a run, counted from 1: the one that is furthest behind its share."""
+    """Return the profile of a run, counted from 1: the one that is furthest behind its share.
+
+    A share is a number of runs in each round. If A has the share 2 and B has 1, a round is A, B, A.
+    """
     if failover_s > SLOW_FAILOVER_S and number == 1:
         return ONE_KEY
 

@@ -57,9 +57,17 @@ MANY_CALLS = 30
 def write_crash_point(writer: StepWriter, operation: FileOperation, misses: int) -> Scenario:
     """Return a scenario that sets a trap at a file operation, and provokes that operation.
 
-    Depending on the operation, the scenario just waits under load, restarts the daemon, lets a
-    follower catch up, or deposes a leader of this or another role.
-    misses: how often the trap has failed to fire. Each miss selects the next of these ways.
+    The operation is provoked by bringing the node into one of these states:
+
+        SERVING       just wait under load
+        STARTING      restart the daemon
+        CATCHING_UP   let a follower miss writes, and then return
+        ELECTION      silence the leader
+        ROLE_CHANGED  silence the leader of another role, that is, of another group of nodes
+
+    operation: a `call`, such as "write", on the `files` that match a pattern. Earlier runs saw it
+        `count` times, and `at_start` says that this was mostly while the daemon started.
+    misses: how often the trap has failed to fire. Each miss selects the next state that may work.
     """
     rng = writer.next_rng()
     params = _draw_trap_parameters(writer, operation, rng)
@@ -97,6 +105,7 @@ def _provoke_with_admin_commands(writer: StepWriter, operation: FileOperation) -
     """
     is_infrequent = writer.times.estimate_interval_s(operation) > TRAP_S
     if is_infrequent or operation.name in writer.kind.operations_caused_by_admin:
+        # This list has one kind of fault that sends admin commands, or none if the run lacks it.
         for admin in writer.select_simplest_kinds(ADMIN):
             writer.begin_fault(
                 admin,
@@ -113,6 +122,7 @@ def _trap_while_serving_or_starting(
     who = _choose_trap_victims(writer, operation, rng)
     trap = writer.begin_fault(kind, kind.target(who, writer.next_rng()), params)
 
+    # Wait for twice the usual time between two such calls, within a limit.
     wait_s = TRAP_S + min(RARE_INTERVAL_S, 2 * writer.times.estimate_interval_s(operation))
     if params["at_start"]:
         wait_s += 2 * writer.times.restart_s
@@ -199,13 +209,18 @@ def _list_states_for_rare_operation(
     if (operation.count_at_start or 0) >= START_SHARE * operation.count:
         yield State.STARTING
 
+    # Silencing needs a system that goes on without one node, and a fault that takes it away.
     can_silence = kind.has_spare_node and bool(writer.select_simplest_kinds(*SILENCING_EFFECTS))
-    calls = {other.call for other in kind.operations if other.files == operation.files}
+    calls_on_same_files = {
+        other.call for other in kind.operations if other.files == operation.files
+    }
     can_elect = can_silence and kind.has_replaceable_leader
     # A file that is seldom written, and never replaced, probably holds votes or terms.
-    if can_elect and calls == {"write"}:
+    if can_elect and calls_on_same_files == {"write"}:
         yield State.ELECTION
-    if writer.times.estimate_interval_s(operation) <= 2 * RARE_INTERVAL_S or not can_silence:
+
+    is_worth_waiting = writer.times.estimate_interval_s(operation) <= 2 * RARE_INTERVAL_S
+    if is_worth_waiting or not can_silence:
         yield State.SERVING
         # If the load does not cause the operation, a timer probably does, and most timers first
         # fire when the daemon starts.
