@@ -50,7 +50,7 @@ class TableBuilder:
 
     def add(self, block: Any) -> None:  # noqa: ANN401
         """Append the rows of a block."""
-        self._kind = type(block)
+        self._block_type = type(block)
         for name in block.__slots__:
             part = getattr(block, name)
             if name not in self._fields:
@@ -63,7 +63,7 @@ class TableBuilder:
         """Return all rows, and forget them. There must have been a block."""
         fields = self._fields
         self._fields = {}
-        return self._kind(**{name: field.build() for name, field in fields.items()})
+        return self._block_type(**{name: field.build() for name, field in fields.items()})
 
 
 class _Array:
@@ -88,20 +88,21 @@ class _AnyColumn:
     """Builds a column whose blocks may be of different types.
 
     Consecutive blocks of one type go to that type's builder, and become one of `_parts`. At the
-    end, `join` combines the parts.
+    end, `join` combines the parts. A block whose type has no builder is a part by itself.
     """
 
     def __init__(self, join: Join) -> None:
         self._join = join
         self._parts: list[Column] = []
-        self._kind: type | None = None
+        self._block_type: type | None = None
         self._builder: _Builder | None = None
 
     def add(self, block: Column) -> None:
-        if type(block) is not self._kind:
+        if type(block) is not self._block_type:
             self._finish_part()
-            self._kind = type(block)
-            self._builder = _BY_TYPE[self._kind]() if self._kind in _BY_TYPE else None
+            self._block_type = type(block)
+            make_builder = _BUILDER_BY_TYPE.get(self._block_type)
+            self._builder = None if make_builder is None else make_builder()
         if self._builder is None:
             self._parts.append(block)
         else:
@@ -142,14 +143,22 @@ class _Integers:
 
 
 class _Codes:
-    """Builds a `CodedColumn`, translating each block's codes to those of a common dictionary."""
+    """Builds a `CodedColumn`, translating each block's codes to those of a common dictionary.
+
+    Such a column lists its distinct values in `dictionary`, and `items` has each row's index into
+    that, its *code*. After a block with the dictionary (a, b), one with (c, a) extends it to
+    (a, b, c), and its codes 0 and 1 become 2 and 0.
+    """
 
     def __init__(self) -> None:
         self._items = _Array()
-        self._table: dict[str, int] = {}
+        self._code_by_text: dict[str, int] = {}
 
     def add(self, block: CodedColumn) -> None:
-        codes = [self._table.setdefault(text, len(self._table)) for text in block.dictionary]
+        codes = [
+            self._code_by_text.setdefault(text, len(self._code_by_text))
+            for text in block.dictionary
+        ]
         keeps_codes = codes == list(range(len(codes)))
 
         # `codes[old]` is the new code. A missing value has the code -1, which as an index selects
@@ -159,22 +168,28 @@ class _Codes:
         )
 
     def build(self) -> CodedColumn:
-        return CodedColumn(self._items.build(), tuple(self._table))
+        return CodedColumn(self._items.build(), tuple(self._code_by_text))
 
 
 class _Lists:
-    """Builds a `RaggedColumn`, shifting each block's offsets past the items before it."""
+    """Builds a `RaggedColumn`, shifting each block's offsets past the items before it.
+
+    Such a column stores lists end to end: [7, 8] and [9] have the `items` [7, 8, 9] and the
+    `offsets` [0, 2, 3]. A further block with the offsets [0, 2] extends these to [0, 2, 3, 5].
+    """
 
     def __init__(self) -> None:
         self._rows = TableBuilder()
-        self._items: int | None = None
+        self._item_count: int | None = None
         """The number of list items so far; None before the first block."""
 
     def add(self, block: RaggedColumn) -> None:
         # The first offset of a later block would repeat the last one of the block before.
-        offsets = block.offsets if self._items is None else block.offsets[1:] + self._items
+        offsets = (
+            block.offsets if self._item_count is None else block.offsets[1:] + self._item_count
+        )
         self._rows.add(replace(block, offsets=offsets))
-        self._items = (self._items or 0) + len(block.items)
+        self._item_count = (self._item_count or 0) + len(block.items)
 
     def build(self) -> RaggedColumn:
         column: RaggedColumn = self._rows.build()
@@ -182,7 +197,11 @@ class _Lists:
 
 
 class _Transactions:
-    """Builds a `TransactionColumn`, shifting each block past the micro-operations before it."""
+    """Builds a `TransactionColumn`, shifting each block past the micro-operations before it.
+
+    Such a column stores the reads and writes (micro-operations) of all transactions end to end.
+    `begin` has the index of each transaction's first one.
+    """
 
     def __init__(self) -> None:
         self._rows = TableBuilder()
@@ -198,7 +217,7 @@ class _Transactions:
         return column
 
 
-_BY_TYPE: dict[type, Callable[[], _Builder]] = {
+_BUILDER_BY_TYPE: dict[type, Callable[[], _Builder]] = {
     IntegerColumn: _Integers,
     CodedColumn: _Codes,
     KeyValueColumn: TableBuilder,

@@ -3,6 +3,16 @@
 Each format has an exact reader, which creates an `Event` for each line. Some also have a fast one,
 which adds whole blocks of lines to an `EventTable`. A fast reader may give up at any point, and the
 exact reader then starts again.
+
+An event is the invocation or the completion of an operation. A column holds one field of all
+events, and its type depends on the values, so that most need no Python object:
+
+    IntegerColumn      integers, some of which may be missing; it is *blank* if all are
+    CodedColumn        values that repeat, such as names, as indexes into a `dictionary`
+    TransactionColumn  lists of steps, such as [["r", "x", 1], ["w", "y", 2]]
+    KeyValueColumn     mostly pairs [key, value] with an integer key
+    PollColumn         integers, mixed with what polls of a log returned: [[offset, value], ...]
+    ObjectColumn       anything else, as Python objects
 """
 
 from __future__ import annotations
@@ -55,6 +65,7 @@ class Events:
     value: Column
     """Integers, polls, keys with values, or transactions if the events allow it, else objects."""
     has_value: Booleans
+    """Whether the event states a value at all, even null."""
     key: Column
     time_ns: IntegerColumn
     index: IntegerColumn
@@ -130,6 +141,7 @@ class EventTable:
         self.nemesis_event_count = 0
         """How many events of the nemesis were left out."""
         self._count = 0
+        # Blocks may have different types of column for `value`, which `join_values` reconciles.
         self._rows = TableBuilder(value=join_values)
 
     def __len__(self) -> int:
@@ -192,6 +204,7 @@ def compact_values(values: list[Value], f: CodedColumn | None = None) -> Column:
 
 def join_values(parts: Sequence[Column]) -> Column:
     """Concatenate columns of values into the most compact type that can hold them all."""
+    # A blank part fits any type, so it does not affect the choice.
     filled = [part for part in parts if not (isinstance(part, IntegerColumn) and part.is_blank)]
     column_types = {type(part) for part in filled}
     if column_types in (set(), {IntegerColumn}, {TransactionColumn}):

@@ -42,6 +42,10 @@ class Campaign(Search):
     """Runs a plan with consecutive seeds.
 
     Unlike in a hunt, a run with several kinds of failure is counted under each of them.
+
+    The function `search` drives this class. It has a `Runner` perform each of `plans`, passes each
+    result to `handle`, and finally calls `finish` and writes the `summary`. The base class keeps
+    the totals that `count` updates, such as `counts`, `unknown_reasons` and `rule_counts`.
     """
 
     plan: Plan
@@ -59,7 +63,7 @@ class Campaign(Search):
     """For each kind of failure, the seeds that showed it."""
     paths: dict[int, Path] = field(default_factory=dict)
     """The directories of the stored runs, by seed."""
-    _recording: set[int] = field(default_factory=set)
+    _seeds_being_stored: set[int] = field(default_factory=set)
     """The seeds that are being repeated in order to be stored."""
 
     @property
@@ -80,7 +84,7 @@ class Campaign(Search):
 
     @property
     def _cannot_start(self) -> bool:
-        """Whether every run so far was refused, so that further seeds would be too."""
+        """Whether every run so far ended with a usage error, as further seeds would too."""
         return bool(self.results) and all(self._get_run(seed).refused for seed in self.results)
 
     def handle(self, result: TrialResult, runner: Runner) -> bool:
@@ -96,26 +100,30 @@ class Campaign(Search):
             failure.checker and len(self.failures[failure]) <= KEPT for failure in result.failures
         )
         if is_worth_storing:
-            self._recording.add(seed)
+            self._seeds_being_stored.add(seed)
             record_run = partial(_record, result.plan, self.stop_on_violation)
+            # The runner repeats the run, and then passes the finished job to `_store_run`.
             runner.call(record_run, partial(self._store_run, seed))
         else:
             self.on_result(self._get_run(seed), None)
-        return seed in self._recording
+        return seed in self._seeds_being_stored
 
     def _store_run(self, seed: int, job: Job[tuple[RunResult, RunCopy]]) -> None:
         """Store the repetition of a failing run, and check that it had the same trace."""
         repetition, copy = job.result()
         self.paths[seed] = copy.write_to(self.store)
-        self._recording.remove(seed)
+        self._seeds_being_stored.remove(seed)
         self.on_result(self._get_run(seed), self.paths[seed])
 
         if repetition.failure is None and repetition.trace_hash != self._get_run(seed).trace_hash:
             self.unknown_reasons.setdefault(ANOTHER_RUN, []).append(seed)
 
     def finish(self, pressed: Sequence[int]) -> None:
-        """Pass on the results whose runs were not stored, because the campaign ended first."""
-        for seed in sorted(self._recording):
+        """Pass on the results whose runs were not stored, because the campaign ended first.
+
+        pressed: has an entry for each Ctrl-C, which makes no difference here.
+        """
+        for seed in sorted(self._seeds_being_stored):
             self.on_result(self._get_run(seed), None)
 
     def _get_run(self, seed: int) -> RunResult:
@@ -178,4 +186,5 @@ def _record(plan: Plan, stop_on_violation: bool) -> tuple[RunResult, RunCopy]:
         result = execute(
             plan, store=Path(folder), monitor=NullMonitor(), stop_on_violation=stop_on_violation
         )
-        return result.bare(), RunCopy.of(result.path)
+        without_evidence = result.bare()
+        return without_evidence, RunCopy.of(result.path)

@@ -3,6 +3,10 @@
 Several checkers notice an operation that never works, and each counts it in its own way. Others
 notice only the consequences, such as writes that were never read. The short report replaces all of
 these with the error itself. The verdicts and the full report keep them.
+
+For example, if every read raises a KeyError, it says "40 of 40 read operations raised an exception:
+KeyError ...", and omits that the writes were never read. A reason is recognised as a repetition by
+its text, which contains that of the error.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.history import History
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
-from splitbrain.plugins.client_exceptions import FILE
+from splitbrain.plugins.client_exceptions import FILE as TRACEBACKS_FILE
 from splitbrain.plugins.tracebacks import BAD_REPLY
 from splitbrain.service.model import select_client_bugs
 from splitbrain.service.operation_errors import most_frequent_error
@@ -41,7 +45,7 @@ class ClientMistake:
     text: str
     """What the report says. It needs escaping."""
     errors: frozenset[str]
-    """The errors of those operations, as far as checkers quote them."""
+    """The errors of those operations, cut to the length at which checkers quote them."""
 
     def is_quoted_in(self, text: str) -> bool:
         return any(error in text for error in self.errors)
@@ -53,26 +57,38 @@ def client_mistakes(result: RunResult) -> Sequence[ClientMistake]:
     causes = "\n".join(record.text for record in result.rules if record.rule in _CAUSES)
     if not history or not causes:
         return ()
-    mistakes = []
-    for text, rows in (
-        *_programming_errors(history),
+
+    # The candidates are bugs in the client's code, and other exceptions that end most operations of
+    # a kind even without faults. Each has a text, and a mask of its operations.
+    candidates = (
+        *_find_programming_errors(history),
         *find_mostly_raising(history, result.evidence),
-    ):
-        # Take one operation for each distinct error, and cut its text as checkers do.
-        _, firsts = np.unique(history.error.items[rows], return_index=True)
-        examples = np.flatnonzero(rows)[firsts].tolist()
-        errors = frozenset(str(history.error.value(row))[:ERROR_SHOWN] for row in examples)
-        mistakes.append(ClientMistake(text.removesuffix(f"; see {FILE}"), errors))
+    )
+    mistakes = []
+    for text, rows in candidates:
+        errors = _collect_errors(history, rows)
+        mistakes.append(ClientMistake(text.removesuffix(f"; see {TRACEBACKS_FILE}"), errors))
     return [mistake for mistake in mistakes if mistake.is_quoted_in(causes)]
 
 
+def _collect_errors(history: History, rows: Booleans) -> frozenset[str]:
+    """Return the distinct errors of some operations, cut as checkers cut them."""
+    error_codes = history.error.items[rows]  # equal errors have equal codes
+    _, first_of_each_code = np.unique(error_codes, return_index=True)
+    examples = np.flatnonzero(rows)[first_of_each_code].tolist()
+    return frozenset(str(history.error.value(row))[:ERROR_SHOWN] for row in examples)
+
+
 def apart_from(mistakes: Sequence[ClientMistake], result: RunResult) -> RunResult:
-    """Return a result without the reasons and warnings that repeat mistakes or follow from them."""
+    """Return a result without the reasons and warnings that repeat mistakes or follow from them.
+
+    The copy is only for display: it omits every verdict that has no reason left.
+    """
     if not mistakes:
         return result
     consequences = {record.text for record in result.rules if record.rule in _CONSEQUENCES}
 
-    def is_other(text: str) -> bool:
+    def is_unrelated(text: str) -> bool:
         return text not in consequences and not any(
             mistake.is_quoted_in(text) for mistake in mistakes
         )
@@ -82,20 +98,22 @@ def apart_from(mistakes: Sequence[ClientMistake], result: RunResult) -> RunResul
         verdicts={
             name: replace(verdict, reasons=reasons)
             for name, verdict in result.verdicts.items()
-            if (reasons := tuple(filter(is_other, verdict.reasons)))
+            if (reasons := tuple(filter(is_unrelated, verdict.reasons)))
         },
-        warnings=tuple(filter(is_other, result.warnings)),
-        rules=tuple(record for record in result.rules if is_other(record.text)),
+        warnings=tuple(filter(is_unrelated, result.warnings)),
+        rules=tuple(record for record in result.rules if is_unrelated(record.text)),
     )
 
 
-def _programming_errors(history: History) -> Iterator[tuple[str, Booleans]]:
+def _find_programming_errors(history: History) -> Iterator[tuple[str, Booleans]]:
     """Yield a text and the rows for the most frequent programming error of each operation."""
     failed = select_client_bugs(history)
     functions_by_error: dict[str, list[str]] = {}
     for f in sorted(history.functions):
         if (top_error := most_frequent_error(history, failed & history.is_f(f))) is not None:
-            functions_by_error.setdefault(top_error[0], []).append(f)
+            error, _ = top_error
+            functions_by_error.setdefault(error, []).append(f)
+
     for error, names in functions_by_error.items():
         tried = np.logical_or.reduce([history.is_f(f) for f in names])
         rows = tried & failed

@@ -1,15 +1,17 @@
 """Chooses the dependencies of a program, Go modules or Rust crates, in which threads pause too.
 
-The problem: many servers leave their real work to a library, such as a storage engine. But most
-code of a large program is for RPC, logging and encoding, and would take most of the pauses.
+The problem: to provoke races, a fault pauses single threads at *places*, which are addresses in the
+machine code. Places in the project's *own code* (`OWN_PACKAGE`) are not enough, since many servers
+leave their real work to a library, such as a storage engine. But most code of a large program is
+for RPC, logging and encoding, and would take most of the pauses.
 
 The method: the calls in the machine code tell which package uses which, and what it needs of the
 standard library. They are followed from the own code, but not through well-known utilities. A
 package on the way that syncs files stores data, and is always chosen. One that takes locks, or uses
 such a store, may have races. Those are chosen up to a total size, the nearest first.
 
-The own code, `OWN_PACKAGE`, is that of the tested project itself. A place is an address at which a
-thread can be paused.
+For example, a server calls a storage engine, a cache with a mutex, and gRPC. The engine is chosen,
+the cache is chosen if it fits into `LIMIT_BYTES`, and gRPC is left out as a utility.
 """
 
 from __future__ import annotations
@@ -59,6 +61,7 @@ class Package:
 
     bytes: int = 0
     uses: set[str] = field(default_factory=set)
+    """The dependencies whose functions it calls."""
     syncs: bool = False
     locks: bool = False
 
@@ -68,17 +71,22 @@ def packages_in(
 ) -> Mapping[str, Package]:
     """Return the packages by name, the largest first.
 
+    image, symbols: the executable file, and its functions.
     package_of: for the name of a function its package, `OWN_PACKAGE`, or None for the standard
     library.
     """
     by_address = {symbol.address: (symbol, package_of(symbol.name)) for symbol in symbols}
     packages: defaultdict[str, Package] = defaultdict(Package)
     called: defaultdict[str, set[int]] = defaultdict(set)
+
+    # Collect the addresses that each package calls. A utility gets none, so it seems to use, sync
+    # and lock nothing.
     for symbol, name in by_address.values():
         if name is not None:
             packages[name].bytes += symbol.size
             if not _UTILITY.search(name):
                 called[name].update(image.calls(symbol.address, symbol.size))
+
     for name, addresses in called.items():
         callees = [by_address[address] for address in addresses & by_address.keys()]
         packages[name].uses = {package for _, package in callees if package}
@@ -89,7 +97,7 @@ def packages_in(
 
 def choose(packages: Mapping[str, Package], named: Sequence[str]) -> Sequence[str]:
     """Return the dependencies that get places, those that the user has named first."""
-    chosen = [name for name in packages if name and is_package_named(name, named)]
+    chosen = [name for name in packages if name != OWN_PACKAGE and is_package_named(name, named)]
     remaining_bytes = LIMIT_BYTES
     for name in _find_reachable(packages, [OWN_PACKAGE, *chosen]):
         package = packages[name]

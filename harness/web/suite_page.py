@@ -123,17 +123,24 @@ def _bring_page(source: Path, store: Path) -> Path | None:
 
 
 def _bring_summary(source: Path, store: Path) -> Path:
-    """Copy a summary into the store with the runs that its page links to, and write that page."""
+    """Copy a summary into the store with the runs that its page links to, and write that page.
+
+    source: the file that sums up many runs, such as a hunt's. Like a run, it lies two levels below
+    its store, at STORE/FOLDER/NAME.
+    """
     from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
 
     _, summary = read_summary(source)
     for group in summary.failures:
+        # Collect the paths of the runs with this failure. A hunt lists them in two fields.
         runs = list(group.stored.values())
         if isinstance(group, HuntedFailure):
             runs += group.runs.values()
         for run in runs:
             # The store may have been moved, so use only the run's folder and name.
-            directory = source.parents[1].joinpath(*Path(run).parts[-2:])
+            source_store = source.parents[1]
+            folder_and_name = Path(run).parts[-2:]
+            directory = source_store.joinpath(*folder_and_name)
             if directory.is_dir():
                 link_run(directory, store)
 
@@ -145,4 +152,5 @@ def _bring_summary(source: Path, store: Path) -> Path:
 
 
 def _escape(text: str) -> str:
+    """Make a text printable, and cut it to `TEXT_LIMIT`."""
     return UNICODE.text(text, TEXT_LIMIT)

@@ -14,6 +14,10 @@ virtual time stands still, and a seed repeats the run exactly.
 
 The *source* of the steps is either a *live* test that is running now, or the replay of a stored
 script. A `Call` is a step with the line of the test that asked for it.
+
+`play` loops over `_receive`, `_perform` and the answer to the source. `_take` passes each step on
+to the helper for faults, nodes or clients. Each step is recorded twice: in the *script*, which says
+what to do in a replay, and in the *transcript*, which says for reports how the step went.
 """
 
 from __future__ import annotations
@@ -80,9 +84,11 @@ TEXT_LIMIT = 300
 
 
 class ScriptPlayer:
-    """The `Player` of a run with a script.
+    """Performs the steps of one test, within its run.
 
     scenario_player: takes the steps that scripts share with scenarios.
+    workers: performs the operations of the clients. Its `steering` lets the test intervene.
+    ask_leaders: returns the nodes that lead now; None if the system cannot be asked.
     on_new_nemesis: is told of each nemesis that the plan did not name.
     """
 
@@ -133,6 +139,7 @@ class ScriptPlayer:
         return None if self._is_over else "the test had more steps"
 
     def latest_end_s(self) -> float:
+        """Return no limit, since the test decides when the load ends."""
         return math.inf
 
     def play(self) -> Waiting[None]:
@@ -149,6 +156,7 @@ class ScriptPlayer:
             while not self._is_over:
                 call = yield from self._receive()
                 answer = yield from self._perform(call)
+                # A slow cluster multiplies the test's durations by its pace, so convert back.
                 now_s = self._pacer.now_s() / self._pacer.pace
                 self._source.answer(structs.replace(answer, now_s=now_s))
         except EOFError:
@@ -161,6 +169,7 @@ class ScriptPlayer:
         if self._has_begun:
             self._clients.resume_load()
 
+        # `blocks` are the periods for which the test required objectives, such as a latency.
         self._transcript.blocks = list(self._clients.blocks.values())
         self._transcript.pauses_ns = self._clients.pauses_ns
         # `overtime_s` is how far the load ran past its time limit. The workers check only once in
@@ -273,6 +282,7 @@ class ScriptPlayer:
     def _require_nodes(self, step: ScriptStep) -> None:
         """Refuse a step for a node that does not exist. Nemeses check their own targets."""
         nodes = self._experiment.cluster.topology.nodes
+        # `AwaitLeader` names the nodes that must not lead. Other steps name at most one node.
         named = step.other_than if isinstance(step, AwaitLeader) else [getattr(step, "node", None)]
         for node in named:
             if node is not None and node not in nodes:

@@ -36,9 +36,11 @@ class RaftRecord(msgspec.Struct, frozen=True):
     base: int = 0
     """For "boot": the last index of the snapshot from which the node started."""
     dropped_from: int = msgspec.field(default=0, name="from")
+    """For "truncate": the first index that is removed."""
     candidate: str = msgspec.field(default="", name="for")
     terms: tuple[int, ...] = ()
     hashes: tuple[str, ...] = ()
+    """For "append": `terms` and `hashes` have one item for each new entry."""
     members: tuple[str, ...] = ()
     kept: bool = False
     """For "install": whether the node kept its entries after the snapshot."""
@@ -138,18 +140,21 @@ class RaftState:
 def replay_trace(trace: Trace, stops_at: Callable[[Record], bool], *, inclusive: bool) -> RaftState:
     """Return the state of a node before, or just after, the first record that meets a condition.
 
-    The appends with which a node restates its log after a restart count as part of that restart.
+    After a "boot", a node *restates* its stored log: it records the entries again as appends. The
+    replay never stops among these, or the node would seem to have lost entries. For example, in
+    boot (last_index 5), append 1-5, append 6, the state just after the boot has five entries.
+
+    inclusive: whether the record that meets the condition is applied too.
     Raises: msgspec.ValidationError if the trace has another format.
     """
     state = RaftState()
     has_matched = False
-    restated_to = 0
+    restated_to = 0  # the end of the stored log while the node restates it, and otherwise 0
 
-    # After a "boot", the node records its stored log again as appends. Meanwhile `restated_to` is
-    # the last index of that log, and the replay does not stop. At all other times it is 0.
     for raw in records_with(trace, EVENTS):
         record = msgspec.convert(raw, RaftRecord)
-        if record.event not in ("append", "config") or record.first > restated_to:
+        continues_restating = record.event in ("append", "config") and record.first <= restated_to
+        if not continues_restating:
             restated_to = 0
 
         matched_earlier = has_matched

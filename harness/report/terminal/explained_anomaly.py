@@ -41,8 +41,10 @@ class ExplainedAnomaly:
 
     anomaly: Anomaly
     scene: Scene
+    """The run's evidence and faults (`account`), and the width and characters to draw with."""
     screen: Screen
-    _by_length: dict[int, Sequence[Event]] = field(default_factory=dict, init=False)
+    """Wraps text into lines, and measures their height."""
+    _stories_by_step_limit: dict[int, Sequence[Event]] = field(default_factory=dict, init=False)
     """The stories that were computed so far, by their limit on steps."""
 
     def story(self, rows: int) -> Sequence[Text]:
@@ -65,18 +67,20 @@ class ExplainedAnomaly:
         """Yield the whole story, and then ever shorter ones."""
         step_limit = STEPS_SHOWN
         while step_limit > 0:
-            if step_limit not in self._by_length:
-                self._by_length[step_limit] = what_happened(
+            if step_limit not in self._stories_by_step_limit:
+                self._stories_by_step_limit[step_limit] = what_happened(
                     self.scene.account, self.anomaly, step_limit
                 )
-            steps = self._by_length[step_limit]
+            steps = self._stories_by_step_limit[step_limit]
             yield steps
 
             # A story may be shorter than its limit, or longer, since the proof is always kept.
+            # Remarks, such as a note on what was left out, do not count as steps.
             step_count = sum(step.kind is not EventKind.REMARK for step in steps)
             step_limit = min(step_limit, step_count) - 1
 
     def _step_lines(self, steps: Sequence[Event], step_rows: int) -> list[Text]:
+        """Draw each step in up to `step_rows` rows, after its right-aligned time."""
         times = [self.scene.account.when(step) for step in steps]
         width = max(map(len, times), default=0)
         lines: list[Text] = []
@@ -140,8 +144,8 @@ class ExplainedAnomaly:
         anomaly = self.anomaly
         scene = self.scene
         steps = () if anomaly.cycle else proof_steps(scene.account, anomaly)
-        told = {step.operation.invoke_index for step in steps if step.operation}
-        operations = [item for item in anomaly.operations if item.invoke_index in told]
+        indexes_in_story = {step.operation.invoke_index for step in steps if step.operation}
+        operations = [item for item in anomaly.operations if item.invoke_index in indexes_in_story]
         if not operations:
             return ()
         more = len(anomaly.operations) - len(operations)
@@ -187,7 +191,10 @@ class ExplainedAnomaly:
         return [*self.screen.paragraph(title, 1, style="dim"), *lines] if lines else ()
 
     def damage_rows(self) -> int:
-        """Return the rows that `clues` needs to show a damaged file; 0 if no file is damaged."""
+        """Return the rows that `clues` needs to show a damaged file; 0 if no file is damaged.
+
+        That is a heading and one clue for each section, up to and including the one for files.
+        """
         rows = 0
         for heading, clues in self._clues:
             rows += 1 + self.screen.height(self._clue_lines(clues[0]))
@@ -201,4 +208,5 @@ class ExplainedAnomaly:
 
     @cached_property
     def _clues(self) -> Sequence[tuple[str, Sequence[Row]]]:
+        """The heading and the clues of each section."""
         return [*clue_sections(self.scene.clues(self.anomaly))]

@@ -120,6 +120,8 @@ def check_file(path: Path, options: CheckOptions, imported: Imported | None) -> 
         file = HistoryFile(path=path, imported=imported, test=read_test_description(path))
         reading = interpret_file(file, options)
 
+    # Judge the likeliest reading. Then challenge an invalid verdict with other readings (principle
+    # 3), and a valid one with stricter readings (principle 4).
     judged = _judge_reading(file, reading, options)
     if judged.status is Status.INVALID or reading.misfit is not None:
         judged = _reconsider(file, judged, options)
@@ -189,6 +191,7 @@ def _judge_reading(file: HistoryFile, reading: Reading, options: CheckOptions) -
                 reasons.append((Rule.UNFIT_OPERATIONS, f"not checked: {misfit.why}"))
 
     verdicts = judge_all(checkers, evidence.with_history(history))
+    # Each of these rules turns a valid verdict into an unknown one, and leaves anomalies in place.
     # Applying a rule prepends its reason, so go backwards to keep the reasons in order.
     for rule, why in reversed(reasons):
         verdicts = _apply_to_all(rule, verdicts, why)
@@ -266,6 +269,7 @@ def _reconsider(file: HistoryFile, judged: _JudgedReading, options: CheckOptions
 
 
 def _is_bank_only_guessed(file: HistoryFile, reading: Reading, options: CheckOptions) -> bool:
+    """Return whether only a guess says that the values are balances with a constant sum."""
     is_bank = "transfer" in reading.history.functions or file.test.workload == "bank"
     is_checker_named = options.checkers or options.parameters or file.is_written_by_splitbrain
     return not is_bank and not is_checker_named
@@ -316,7 +320,11 @@ def _try_other_readings(
 def _build_other_readings(
     file: HistoryFile, judged: _JudgedReading, options: CheckOptions
 ) -> Iterator[tuple[OtherReading, Reading]]:
-    """Yield each proposal to read the file otherwise, with the reading that results from it."""
+    """Yield each proposal to read the file otherwise, with the reading that results from it.
+
+    For messages, a proposal has its assumption in words (`condition`), the command-line `option`
+    that confirms it, and the `opposite_option` that denies it.
+    """
     others = other_readings(file, judged.reading, options, judged.anomalies)
     # `others` is a generator that does its work in `next`, so each call needs the resource limits.
     # The `yield` is outside of them, so that they do not apply to the caller.
@@ -434,10 +442,12 @@ def _list_caveats(
     """Yield what else the user must know to understand the verdict."""
     if judged.status is Status.INVALID:
         yield from _describe_strongest_level(file, judged.reading, options)
+        # A thin-air read returned a value that nobody wrote.
         has_single_read = judged.reading.history.is_f("read").sum() == 1
         if has_single_read and judged.anomalies[0].name == "thin-air-read" and not options.facts:
             yield "if the key held that value before the first operation, add --initial VALUE"
     elif judged.reading.misfit is None:
+        # A checker may say in `unchecked` what it cannot find.
         unchecked = {
             checker.name: getattr(unwrap_limited(checker), "unchecked", "")
             for checker in judged.checkers

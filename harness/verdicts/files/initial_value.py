@@ -7,8 +7,10 @@ for each read or change of a key. Times are indexes of events, and `OPEN` means 
 For example, the transaction [["r", "x", 0], ["w", "y", 1]] in row 3 of a history has two *steps*.
 It gives two accesses whose `row` is 3: a read of 0 from x, and a change of y to 1.
 
-A value's *canonical text* is its JSON. A file is *preloaded* if each key began with a value of its
-own, as when a benchmark fills the store before it begins to record.
+`infer_initial_value` adopts a usual value, such as 0, before the history is checked. The other
+public functions weigh less likely explanations of its reads: all keys began with an unusual value
+(`may_be_initial`), or each was *preloaded* with its own, as when a benchmark fills the store before
+it begins to record (`find_preloaded_values`).
 """
 
 from __future__ import annotations
@@ -47,67 +49,10 @@ NOT_FOUND_MARKER = re.compile(
 REGISTER_FUNCTIONS = frozenset({"read", "write", "cas", "append", "delete"})
 
 ZERO_VALUES = frozenset({"0", "0.0", '""', "false", "[]", "{}"})
-"""The usual initial values of registers, apart from null, as canonical texts."""
+"""The usual initial values of registers, apart from null, as JSON texts."""
 
 READ_STEP_NAMES = ("r", "read")
 _WRITES = ("w", "write")
-
-
-def infer_initial_value(imported: Imported, stated: str | None = None) -> Imported:
-    """Return a history with the initial value that its test states, or that its reads show.
-
-    Reads that completed before anything was written to their key returned its initial value. If all
-    of them agree on one of the values in `ZERO_VALUES`, such as 0, that is the initial value. A
-    value such as 42 is not adopted, because the reads that returned it may be anomalies.
-
-    stated: the initial value in the Jepsen test's model, as JSON; None if that is not known.
-    """
-    history = imported.history
-    if imported.states_initial_value or not Facts(imported.facts).has_real_time:
-        return imported
-    if (
-        stated not in (None, "null")
-        and _has_registers(history)
-        and not has_read_of_unwritten_null(history)
-    ):
-        return imported.with_initial_value(
-            from_canonical(str(stated)), ", as the test's model says"
-        )
-
-    first_texts = find_first_values(history) if _has_registers(history) else set()
-    if len(first_texts) != 1 or not first_texts <= ZERO_VALUES:
-        return imported
-    why = ", as the first reads show (else: --initial null)"
-    return imported.with_initial_value(from_canonical(first_texts.pop()), why)
-
-
-def find_first_values(history: History) -> set[str]:
-    """Return the results of reads before the first change of their key, as canonical texts."""
-    accesses = Accesses.of(history)
-    changes = accesses.is_change & history.may_take_effect[accesses.row]
-    is_first = _select_before_changes(history, accesses, changes)
-    seen = accesses.value.take(np.flatnonzero(accesses.is_read & is_first)).codes()
-    return {seen.dictionary[code] if code >= 0 else "null" for code in set(seen.items.tolist())}
-
-
-def has_read_of_unwritten_null(history: History) -> bool:
-    """Return whether a read returned null though nobody wrote it, so that keys began as null."""
-    accesses = Accesses.of(history)
-    has_null_read = (accesses.is_read & ~mark_present_rows(accesses.value)).any()
-    return bool(has_null_read and mark_present_rows(collect_written_values(history)).all())
-
-
-def _has_registers(history: History) -> bool:
-    """Return whether all operations, or all steps of transactions, are those of registers."""
-    if not isinstance(history.argument, TransactionColumn):
-        return {*history.functions} <= REGISTER_FUNCTIONS
-    step_names = history.argument.f
-    non_register_codes = [
-        code
-        for code, text in enumerate(step_names.dictionary)
-        if _parse_step_name(text) not in READ_STEP_NAMES + _WRITES
-    ]
-    return not any((step_names.items == code).any() for code in non_register_codes)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +102,7 @@ class Accesses:
         write_rows, write_steps = _find_steps(arguments, reads=False)
         key = concatenate_columns([results.key.take(read_steps), arguments.key.take(write_steps)])
         key_number, key_limit = number_column(key)
+        # The value of a step is in `listed` if it `is_list`, and otherwise in `scalar`.
         reads_single_value = ~results.is_list[read_steps]
         return cls(
             row=np.concatenate([read_rows, write_rows]),
@@ -169,6 +115,68 @@ class Accesses:
             is_read=np.concatenate([reads_single_value, np.zeros(len(write_steps), np.bool_)]),
             is_change=np.arange(len(key_number)) >= len(read_steps),
         )
+
+
+def infer_initial_value(imported: Imported, stated: str | None = None) -> Imported:
+    """Return a history with the initial value that its test states, or that its reads show.
+
+    Reads that completed before anything was written to their key returned its initial value. If all
+    of them agree on one of the values in `ZERO_VALUES`, such as 0, that is the initial value. A
+    value such as 42 is not adopted, because the reads that returned it may be anomalies.
+
+    stated: the initial value in the Jepsen test's model, as JSON; None if that is not known.
+    """
+    history = imported.history
+    if imported.states_initial_value or not Facts(imported.facts).has_real_time:
+        return imported
+    if (
+        stated not in (None, "null")
+        and _has_registers(history)
+        and not has_read_of_unwritten_null(history)
+    ):
+        return imported.with_initial_value(
+            from_canonical(str(stated)), ", as the test's model says"
+        )
+
+    first_texts = find_first_values(history) if _has_registers(history) else set()
+    if len(first_texts) != 1 or not first_texts <= ZERO_VALUES:
+        return imported
+    why = ", as the first reads show (else: --initial null)"
+    return imported.with_initial_value(from_canonical(first_texts.pop()), why)
+
+
+def find_first_values(history: History) -> set[str]:
+    """Return the results of reads before the first change of their key, as JSON texts."""
+    accesses = Accesses.of(history)
+    changes = accesses.is_change & history.may_take_effect[accesses.row]
+    is_first = _select_before_changes(history, accesses, changes)
+    # `codes()` gives the distinct values as JSON in `dictionary`, and in `items` an index into it
+    # for each row, or -1 for null.
+    seen = accesses.value.take(np.flatnonzero(accesses.is_read & is_first)).codes()
+    return {seen.dictionary[code] if code >= 0 else "null" for code in set(seen.items.tolist())}
+
+
+def has_read_of_unwritten_null(history: History) -> bool:
+    """Return whether a read returned null though nobody wrote it, so that keys began as null."""
+    accesses = Accesses.of(history)
+    has_null_read = (accesses.is_read & ~mark_present_rows(accesses.value)).any()
+    if not has_null_read:
+        return False
+    writes_non_null = mark_present_rows(collect_written_values(history))
+    return bool(writes_non_null.all())
+
+
+def _has_registers(history: History) -> bool:
+    """Return whether all operations, or all steps of transactions, are those of registers."""
+    if not isinstance(history.argument, TransactionColumn):
+        return {*history.functions} <= REGISTER_FUNCTIONS
+    step_names = history.argument.f
+    non_register_codes = [
+        code
+        for code, text in enumerate(step_names.dictionary)
+        if _parse_step_name(text) not in READ_STEP_NAMES + _WRITES
+    ]
+    return not any((step_names.items == code).any() for code in non_register_codes)
 
 
 def _find_minimum_by_group(times: Integers, groups: Integers, group_count: int) -> Integers:
@@ -199,12 +207,12 @@ def _find_steps(column: TransactionColumn, *, reads: bool) -> tuple[Integers, In
 
     Return the row of each one's transaction, and its index in the column's flat arrays of steps.
     """
-    is_read = np.array(
+    is_read_by_name = np.array(
         [_parse_step_name(text) in READ_STEP_NAMES for text in column.f.dictionary], np.bool_
     )
     steps = column.indexes()
     row = np.repeat(np.arange(len(column)), column.count)
-    is_wanted = is_read[column.f.items[steps]] == reads
+    is_wanted = is_read_by_name[column.f.items[steps]] == reads
     return row[is_wanted], steps[is_wanted]
 
 
@@ -217,6 +225,7 @@ def collect_written_values(history: History) -> Column:
             [arguments.scalar.take(steps), arguments.listed.take(steps[arguments.is_list[steps]])]
         )
 
+    # A compare-and-set has the argument [old, new]. Decode each distinct argument only once.
     is_cas = history.is_f("cas")
     cas_arguments = arguments.take(np.flatnonzero(is_cas)).codes()
     pairs = (
