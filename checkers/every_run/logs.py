@@ -149,11 +149,16 @@ class Logs(Checker):
             judges=bool(anomalies),
         )
         if anomalies and _never_started(evidence):
+            # The system may just be set up wrongly, so its crashes do not count as anomalies.
             why = f"the system never started: {anomalies[0].explanation}"
             return Rule.NEVER_STARTED.withdraw(verdict, why)
 
+        # `Rule.apply` records each text in the verdict, here as an excuse.
         for rule, text in excuses:
             verdict = rule.apply(verdict, text)
+
+        # For the daemons without a crash, also mention damaged data and exits. The last two rules
+        # only warn, and do nothing if they get no text.
         crashed = {
             (match.log.node, match.log.daemon) for match in all_matches if not match.is_survived
         }
@@ -195,6 +200,7 @@ class Logs(Checker):
         if not has_mark or self._parameters["patterns"] is not None:
             return  # there is no such exit, or the user has replaced the built-in patterns
 
+        # Skip the exits that follow a crash report, so that no crash is counted twice.
         has_died = has_daemon_died(log, evidence)
         exits = find_exits(log, has_died=has_died)
         reported_lines = {

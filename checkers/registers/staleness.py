@@ -13,7 +13,13 @@ returns 1 has a delta of 5 ms, and a k of 2.
 
 If neither `delta_ms` nor `k` is set, the checker only reports statistics.
 
-`Zones` measures delta. `Lag` gives a lower and an upper bound on the k of each read.
+Three helpers do the measuring:
+
+- `Spans` has the start and the end of each read and write.
+- `Zones` has the time in which each value must have been present, from which delta follows. It is
+  None for a history without clock times.
+- `Lag` has a lower and an upper bound on the k of each read. They may differ, because the order of
+  concurrent writes is unknown.
 """
 
 from __future__ import annotations
@@ -61,24 +67,34 @@ class Staleness(RegisterChecker):
             raise UsageError("staleness needs a delta_ms of 0 or more and a whole k of 1 or more")
 
     def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
+        """Return only statistics if no bound is set. Otherwise the base class calls `_judge`.
+
+        cases: the parts of the history. In their `accesses`, each read is matched to its write.
+        """
         if self.delta_ms is None and self.k is None:
-            (case,) = cases
+            (case,) = cases  # this checker does not split the history
             spans = measure_spans(case.accesses)
             measured = _compute_figures(spans, Lag.of(spans), Zones.of(case.accesses))
             return figures(**case.stats(), **measured)
         return super()._check(cases)
 
     def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
+        """Add the statistics, and the reads that exceed a bound, to `findings`."""
         spans = measure_spans(case.accesses)
         zones = Zones.of(case.accesses)
         lag = Lag.of(spans)
         findings.stats.update(_compute_figures(spans, lag, zones))
+
+        # A *future read* ended before the write of its value began. No bound allows that.
         add_future_reads(case, spans, findings)
         if self.delta_ms is not None:
             check_delta(case, zones, self.delta_ms, findings)
         if self.k is not None:
             check_k(case, spans, lag, self.k, findings)
-        require_reads(len(lag.entry), findings)
+
+        # If no read could be measured, the verdict is unknown instead of valid.
+        measured_read_count = len(lag.entry)
+        require_reads(measured_read_count, findings)
 
 
 def _compute_figures(spans: Spans, lag: Lag, zones: Zones | None) -> dict[str, Value]:

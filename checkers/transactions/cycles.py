@@ -17,10 +17,19 @@ the edge that led there: T1 -RW-> auxiliary -ONWARD-> T2 means T1 -RW-> T2.
 The *proof* of an edge is a number by which the caller can later find the read or write that shows
 the edge. This module only passes it on.
 
-The classes of the cycles decide which levels hold. G0 has only WW edges; G1c has WW and WR.
-Snapshot isolation forbids cycles without two adjacent RW edges (Cerone and Gotsman, JACM 2018,
-theorem 4.3), which are found in a graph with two copies of each node. Serializability forbids all
-cycles.
+A cycle means that no serial order exists. Its edges decide its class, as Jepsen's Elle names it:
+
+    G0                  only WW
+    G1c                 WR, and perhaps WW
+    G-single-item       one RW edge, or none but some RWW
+    G-nonadjacent-item  several RW edges, of which no two are adjacent
+    G2-item             two adjacent RW edges
+
+Serializability forbids all cycles. Snapshot isolation allows only G2-item (Cerone and Gotsman, JACM
+2018, theorem 4.3). An example is write skew: T1 reads x and writes y, while T2 reads y and writes
+x. If neither sees the other's write, the cycle is T1 -RW-> T2 -RW-> T1.
+
+`GraphBuilder` collects the edges, and `find_cycles` searches them.
 """
 
 from __future__ import annotations
@@ -169,7 +178,9 @@ class GraphBuilder:
         updated_version = replaced_version[is_updater]
         self._add_lost_updates(updater, updated_version, proof[is_updater])
 
-        # One updater of each version also gets direct RWW edges to the blind writers.
+        # One updater of each version also gets direct RWW edges to the blind writers. Unlike RW,
+        # these never count as adjacent RW edges, so they expose more cycles that snapshot isolation
+        # forbids.
         updater_by_version = np.full(versions, NONE, np.int64)
         updater_by_version[updated_version] = updater
         tail = updater_by_version[replaced_version[is_blind]]
@@ -183,7 +194,11 @@ class GraphBuilder:
         return np.isin(version * size + txn, other_version * size + other_txn)
 
     def _add_lost_updates(self, updater: Integers, version: Integers, proof: Integers) -> None:
-        """Add edges in both directions between neighbours that updated the same version."""
+        """Add edges in both directions between neighbours that updated the same version.
+
+        Each has replaced what the other read, so the two form a cycle. The arrays are sorted by
+        version, and neighbours are consecutive entries in them.
+        """
         first = np.flatnonzero(version[1:] == version[:-1])
         second = first + 1
         self.add(RW, updater[first], updater[second], proof[second])
@@ -435,6 +450,7 @@ def _find_cycles_of_class(edges: Edges, needed: int) -> Iterator[Cycle]:
         derived_graphs.insert(0, _without_adjacent_rw(edges))
 
     for graph in derived_graphs:
+        # These edges cost 1, and all others 0. A component without any cost has no wanted cycle.
         is_counted = np.isin(graph.edges.kind, (needed, RWW))
         all_components = graphs.find_strong_components(graph.edges.with_costs(is_counted))
         candidates = [component for component in all_components if component.cost.any()]

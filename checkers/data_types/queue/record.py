@@ -42,10 +42,12 @@ _TIME_LIMIT = 1 << 62
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Events(Columns):
-    """Elements that were enqueued or dequeued."""
+    """Elements that were enqueued or dequeued, as parallel arrays. `take` selects from both."""
 
     row: Integers
+    """The operation's row in the history. A drain's row occurs once for each of its elements."""
     element: Integers
+    """The number of the element."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +81,15 @@ class Record:
 
     @classmethod
     def of(cls, history: History) -> Record:
+        """Number the elements of a history, and sort its operations by what they did.
+
+        If a and b stand for the numbers of two elements:
+
+            row 0  enqueue a     ok               enqueued:         (0, a)
+            row 1  enqueue b     refused          failed_enqueues:  (1, b)
+            row 2  dequeue       outcome unknown  crashed_rows:     2
+            row 3  drain -> [a]  ok               dequeued:         (3, a), and found_empty_rows: 3
+        """
         is_enqueue = history.is_f("enqueue")
         is_drain = history.is_f("drain")
         is_ok_removal = (history.outcome == OK_CODE) & ~is_enqueue
@@ -99,8 +110,10 @@ class Record:
         taken_row = np.concatenate([dequeue_rows, row_of_drained])
 
         # Number the elements: equal values in different queues are different elements.
-        codes = history.key.codes().items.astype(np.int64)
-        key, keys = compact_integers(codes, codes >= 0)
+        # `compact_integers` renumbers integers with small ones, and also returns their limit.
+        key_codes = history.key.codes().items.astype(np.int64)
+        has_key = key_codes >= 0
+        key, key_limit = compact_integers(key_codes, has_key)
         event_key = key[np.concatenate([enqueue_rows, taken_row])]
         key_and_value = event_key * numbered.limit + np.concatenate([enqueued_value, taken_value])
         element, element_count = compact_integers(
@@ -126,7 +139,7 @@ class Record:
             begin=begin,
             end=end,
             key=key,
-            key_limit=keys,
+            key_limit=key_limit,
             element_limit=element_count,
             enqueued=enqueued.take(may_apply & ~enqueued_null),
             failed_enqueues=enqueued.take(~may_apply & ~enqueued_null),
@@ -146,6 +159,8 @@ class Record:
             matches = np.flatnonzero(events.element == element)
             if len(matches):
                 return self.history.argument.value(int(events.row[matches[0]]))
+
+        # Nobody enqueued the element, so look in the result of the operation that took it.
         at = int(np.flatnonzero(self.dequeued.element == element)[0])
         taken = self.history[int(self.dequeued.row[at])]
         if taken.f != "drain":
@@ -164,7 +179,7 @@ def _flatten_drains(history: History, rows: Integers) -> tuple[Integers, Column]
 def drained_elements(result: Value) -> list[Value]:
     """Return the elements that a drain returned."""
     if isinstance(result, dict):
-        result = result.get("#set")
+        result = result.get("#set")  # a set from one of Jepsen's EDN files
     return [item for item in result if item is not None] if isinstance(result, list) else []
 
 
@@ -206,6 +221,8 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
     history = record.history
     size = record.element_limit
     ok_enqueues = record.enqueued.take(history.took_effect[record.enqueued.row])
+
+    # These arrays have one entry for each element. "Tried" includes unknown outcomes.
     tried_count, ok_count, taken_count, failed_count = (
         np.bincount(events.element, minlength=size)
         for events in (record.enqueued, ok_enqueues, record.dequeued, record.failed_enqueues)
@@ -216,14 +233,15 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
     is_failed = (tried_count == 0) & (failed_count > 0)
     is_early = _find_early_elements(record)
     is_duplicated = (taken_count > tried_count) & (tried_count > 0)
-    lost, uncertain, unaccounted = _classify_missing(
-        record, key, ok_enqueues, np.maximum(ok_count - taken_count, 0), emptied
+    missing_count = np.maximum(ok_count - taken_count, 0)
+    lost, maybe_dequeued_count, maybe_queued_count = _classify_missing(
+        record, key, ok_enqueues, missing_count, emptied
     )
     return Balance(
         key=key,
         lost=lost,
-        maybe_dequeued_count=uncertain,
-        maybe_queued_count=unaccounted,
+        maybe_dequeued_count=maybe_dequeued_count,
+        maybe_queued_count=maybe_queued_count,
         duplicated=np.flatnonzero(is_duplicated & ~is_early),
         dequeued_before_enqueue=np.flatnonzero(is_early & ~is_failed),
         dequeued_despite_failure=np.flatnonzero((taken_count > 0) & is_failed),
@@ -235,6 +253,7 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
             "lost": sum(item.count for item in lost),
             "unexpected": int((is_early | (is_failed & (taken_count > 0))).sum()),
             "duplicated": int((is_duplicated & ~is_early).sum()),
+            # Elements that came out although the outcome of their enqueue was unknown.
             "recovered": int(((taken_count > 0) & (ok_count == 0) & (tried_count > 0)).sum()),
         },
     )

@@ -31,6 +31,10 @@ def find_undecided_refusals(parts: RowsByKind, clusters: Clusters, windows: KeyW
     - the expected value was not set before the refusal began;
     - or another value must come after it, and was present before the refusal ended;
     - or another value must come before it, and was still present after the refusal began.
+
+    parts: its `refusals` are the rows of the refused compare-and-sets.
+    clusters: its `refusal_cluster` has, for each refusal, the cluster of the expected value.
+    windows: has the shifted start and end of each row.
     """
     # A refusal is always right if its expected value need not have existed (`NO_CLUSTER`). It
     # always needs a search if that value was set several times.
@@ -46,8 +50,12 @@ def find_undecided_refusals(parts: RowsByKind, clusters: Clusters, windows: KeyW
     # Test the second and third condition. A value was present by its `first_end`, and still present
     # at its `last_start`. Value A must come before B if `first_end[A] < last_start[B]`.
     latest_start = _LatestStart(clusters)
+
+    # Of the other values that were present before the refusal ended, must one follow the expected?
     newer_start = latest_start.find(ended_before=ended, excluded=expected)
     newer_was_present = newer_start > clusters.first_end[expected]
+
+    # Of the values that must precede the expected one, was one present after the refusal began?
     older_start = latest_start.find(ended_before=clusters.last_start[expected], excluded=expected)
     older_was_present = older_start > begun
 
@@ -74,6 +82,7 @@ class _LatestStart:
     """
 
     def __init__(self, clusters: Clusters) -> None:
+        # Leave out writes of unknown outcome whose value nobody saw: they may not have happened.
         relevant = np.flatnonzero(clusters.is_relevant)
         sorted_clusters = relevant[np.argsort(clusters.first_end[relevant], kind="stable")]
         self._ends = clusters.first_end[sorted_clusters]

@@ -63,7 +63,16 @@ _OBSERVERS_LIMIT = 100
 
 
 class Witness:
-    """Explains why one key, given by its number, is not linearizable."""
+    """Explains why one key, given by its number, is not linearizable.
+
+    A counterexample may rely on an operation with an unknown outcome only together with a *proof
+    of effect*. If write(1) timed out, a read that returned 1 is such a proof. `_lookup` finds these
+    proofs, and the rows that set, saw or took the value of a cluster.
+
+    judged: the clusters, chains and violations that were found, for all keys.
+    initial: the value of the key before the first operation.
+    phrases: puts operations and their times into words.
+    """
 
     def __init__(
         self, history: History, judged: ClusterResults, initial: Value, phrases: Phrases, key: int
@@ -106,6 +115,7 @@ class Witness:
         named.sort(key=lambda violation: (severity_of(violation.name), len(violation.operations)))
         yield from named
 
+        # The caller takes only the first explanation, so this is reached if no rule applied.
         smallest = min(conflicts, key=lambda segments: len(self._collect_rows(segments)))
         yield self._explain_broken_chain(smallest)
 
@@ -168,7 +178,7 @@ class Witness:
         path: list[int] = []
         while cluster not in path:
             path.append(cluster)
-            cluster = int(self._clusters.taken[cluster])
+            cluster = int(self._clusters.taken[cluster])  # the value that this one replaced
         return path[path.index(cluster) :]
 
     def _collect_rows(self, segments: Iterable[Segment]) -> list[int]:
@@ -184,7 +194,11 @@ class Witness:
     # -- explanations
 
     def _explain_broken_chain(self, segments: Conflict) -> Anomaly:
-        """Describe a violation that the rules for single values do not name."""
+        """Describe a violation that the rules for single values do not name.
+
+        With one segment, a later value of a chain was seen before an earlier one. With two, each
+        block has an operation that ended before one of the other began, so neither can come first.
+        """
         chains = ", and ".join(
             self._describe_chain(segment.clusters)
             for segment in segments
@@ -221,6 +235,7 @@ class Witness:
         return f"compare-and-sets made {' into '.join(values)}"
 
     def _describe_order(self, first: int | None, second: int) -> str:
+        """Describe that one row ended before another began. None stands for the initial value."""
         if first is None:
             return f"{shown(self._initial)} was there before {self._name(second)} began"
         earlier = self._get_operation(first)
