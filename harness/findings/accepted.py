@@ -1,4 +1,15 @@
-"""The file in which a user accepts findings. Its entries become known findings like our own."""
+"""Reads and extends the TOML file in which a user accepts findings, so that they fail no hunt.
+
+    [[finding]]
+    name = "stale-after-clock-jump"
+    reason = "leases rely on the wall clock"
+    system = "mydb.py:MyDb"
+    anomalies = ["linearizable: stale-read"]
+    triggers = ["clock"]
+
+Each entry is converted to a `KnownFinding`, the type that also describes the documented anomalies
+of the included databases.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +34,19 @@ _HEADING = (
 
 
 class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """One table of the file; docs/guides/findings.md explains the fields."""
+    """One `[[finding]]` table of the file."""
 
     name: str
     reason: str
     system: str
     anomalies: tuple[str, ...]
     triggers: tuple[Trigger, ...]
+    """The accepted causes. With another one, the same anomaly is a new finding, unless `ANY` is
+    listed."""
     signatures: tuple[str, ...] = ()
+    """The accepted crashes, each identified by its message and perhaps its stack frames."""
     avoid: tuple[Effect, ...] = ()
+    """Effects of faults that most runs should avoid, so that they can find other bugs."""
 
     def __post_init__(self) -> None:
         if not self.reason.strip():
@@ -61,25 +76,25 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
             summary=self.reason,
             source="",
             node_count=1,  # it may occur with any number of nodes
-            consequences=self._names(),
+            consequences=self._list_anomaly_names(),
             triggers=self.triggers,
             signatures=self.signatures,
         )
 
-    def _names(self) -> tuple[str, ...]:
+    def _list_anomaly_names(self) -> tuple[str, ...]:
         """Return the anomalies' names without their checkers, which differ between workloads."""
-        texts = (*self.anomalies, *self._other_names())
+        texts = (*self.anomalies, *self._list_implied_anomalies())
         return tuple(Failure.parse(text).anomaly for text in texts)
 
-    def _other_names(self) -> Sequence[str]:
+    def _list_implied_anomalies(self) -> Sequence[str]:
         """Return further anomalies that an entry about lost or stale data also accepts.
 
         Each workload has its own names for such data, and one bug leads to all of them. Accepting
         stale data never accepts a loss. An entry with the trigger `ANY` gets no further names,
         since it would then hide unrelated bugs.
         """
-        # `UNSYNCED` is `LOST_OR_STALE` plus total loss and diverged or stuck replicas. Any of these
-        # in the entry can widen it, but only anomalies of `LOST_OR_STALE` are added.
+        # `LOST_OR_STALE` lists these names. `UNSYNCED` also has those for total loss and for
+        # diverged or stuck replicas, which may imply other anomalies but are never implied.
         severities = {_severity(name) for name in self.anomalies if name in UNSYNCED}
         if Trigger.ANY in self.triggers:
             return ()

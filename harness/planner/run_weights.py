@@ -1,8 +1,11 @@
 """Adjusts the weights of situations to one run, by what it can reach and how long that takes.
 
-A situation's *weight* is its wanted share of all scenarios. A *heavy* load sends at the cluster's
-full rate. `situation.other` names the effect of a second fault, or the file operation of a crash
-point (`State.AT_FILE`).
+A situation's *weight* is its wanted share of all scenarios. It starts from the hunt's settings in
+`run.weights`, and is multiplied by two factors: one for the run's load, and one for the kinds of
+fault that the situation needs.
+
+A *heavy* load sends at the cluster's full rate. It is costly, so its time should go to situations
+that a light load rarely reaches. These get the factor `needs_heavy_load`.
 """
 
 from __future__ import annotations
@@ -38,7 +41,12 @@ def weigh_for_run(run: RunContext) -> dict[Situation, float]:
 
 
 def _factor_for_kinds(run: RunContext, situation: Situation) -> float:
-    """Return a weight factor for situations with faults that do not test storage; else 1."""
+    """Return a weight factor for situations with faults that do not test storage; else 1.
+
+    Disk faults, crashes and thread pauses test storage, while a partition does not. So a hunt can
+    concentrate on storage by setting `beside_storage` below 1.
+    """
+    # If the situation has a second fault, `other` is the effect of that one.
     used = (kind for kind in run.kinds if kind.effect in (situation.effect, situation.other))
     return 1.0 if all(kind.tests_storage for kind in used) else run.weights.beside_storage
 
@@ -46,8 +54,8 @@ def _factor_for_kinds(run: RunContext, situation: Situation) -> float:
 def _factor_for_load(run: RunContext, situation: Situation) -> float:
     """Return a weight factor for how well a situation suits this run's load.
 
-    Heavy loads are costly, so they favour the situations that light loads rarely reach, such as
-    a restart from a snapshot.
+    A heavy load favours a node that crashes again and again (`REPEATED`), a restart from a
+    snapshot, and some crashes at a file operation (`AT_FILE`).
     """
     heavy_factor = run.weights.needs_heavy_load if run.profile.is_heavy else 1.0
     # On a single node, repeated crashes get no extra weight: crash points are more precise.
@@ -59,16 +67,24 @@ def _factor_for_load(run: RunContext, situation: Situation) -> float:
 
 
 def _factor_for_crash_point(run: RunContext, situation: Situation, heavy_factor: float) -> float:
-    """Return a weight factor by how soon the file operation `situation.other` will come."""
-    if any(
-        situation.other in admin.operations_caused_by_admin
-        for admin in select_simplest_kinds(run.kinds, ADMIN)
-    ):
-        return CONSTANT_FACTOR  # an admin command can cause the operation at any time
+    """Return a weight factor by how long a crash must wait for its file operation.
+
+    The operation comes                                              factor
+    whenever an admin command asks for it                            CONSTANT_FACTOR
+    less often than every `RARE_INTERVAL_S` (doubled if heavy)       RARE_FACTOR
+    less often than every `CONSTANT_S`                               heavy_factor
+    constantly, but mostly while the daemon starts (`at_start`)      1
+    constantly                                                       CONSTANT_FACTOR
+    """
+    operation_name = situation.other
+    admin_kinds = select_simplest_kinds(run.kinds, ADMIN)
+    if any(operation_name in kind.operations_caused_by_admin for kind in admin_kinds):
+        return CONSTANT_FACTOR
 
     operation = run.list_file_operations(situation)[0]
     every_s = run.times.estimate_interval_s(operation)
-    if every_s > (2 * RARE_INTERVAL_S if run.profile.is_heavy else RARE_INTERVAL_S):
+    rare_interval_s = 2 * RARE_INTERVAL_S if run.profile.is_heavy else RARE_INTERVAL_S
+    if every_s > rare_interval_s:
         return RARE_FACTOR
     if every_s > CONSTANT_S:
         return heavy_factor

@@ -19,7 +19,9 @@ Say that n1, n2 and n3 begin with the shares 1, 0 and 0. If n1 then fails while 
 gained more than half of what n1 lost, and was a follower: the takeover is proved.
 
 The *kind* of an operation is its name, such as `read`. Sets of operations are masks over the
-history.
+history. `Service` has ready-made ones, such as `node_masks[node]` for the clients of a node and
+`is_final` for the final phase. An `Outage` is a series of failures, its `rows`, with no answer
+between them. It lies within one of the `quiet_periods`, in which no fault is active.
 """
 
 from __future__ import annotations
@@ -76,9 +78,8 @@ def refuses_like_follower(service: Service, node: str, outage: Outage) -> bool:
 
     # Look only at the reads between the first success of the run and its first fault.
     elected_ns = service.started_ns[service.is_ok].min(initial=NEVER)
-    reads &= (service.started_ns >= elected_ns) & (
-        service.ended_ns <= service.quiet_periods[0].until_ns
-    )
+    first_fault_ns = service.quiet_periods[0].until_ns
+    reads &= (service.started_ns >= elected_ns) & (service.ended_ns <= first_fault_ns)
     were_refused = (reads & is_refusal).sum() > (1 - SERVING_SHARE) * reads.sum()
     still_refuses = is_refusal[outage.rows[-1]]
     return bool(were_refused and still_refuses) and others_serve(service, node, outage)
@@ -136,6 +137,8 @@ def _is_declared_write(function: Function) -> bool:
 
 def _find_takeovers(service: Service, node: str, outage: Outage) -> list[_Takeover]:
     """Return a takeover to examine for each kind that failed at a node while others served it."""
+    # Look from the start of the outage, or of the final phase if that is earlier, until the node
+    # answered again or the next fault began.
     from_ns = min(outage.from_ns, service.final_start_ns)
     until_ns = min(outage.served_again_ns or NEVER, outage.period.until_ns)
     during_outage = (
@@ -273,7 +276,12 @@ class _Takeover:
         return self._refused_at_first(node, primary) and not self._serve_side_by_side(node, primary)
 
     def _refused_at_first(self, node: str, primary: str) -> bool:
-        """Return whether, in some baseline, a node refused what `primary` served."""
+        """Return whether, in some baseline, a node refused what `primary` served.
+
+        Failures alone do not show that, since a primary's operations fail too, through conflicts.
+        So the node's operations are compared with those of primaries on the same keys. It is enough
+        if they differ clearly for one baseline and one guess at these keys.
+        """
         service = self._service
         # The healthy one of the two may lead during the outage. So its operations at that time are
         # further evidence of how often a primary fails.

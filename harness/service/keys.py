@@ -4,10 +4,6 @@ Checkers of consistency pass over an operation that failed, so a store that answ
 its old data, or for one shard, would satisfy them all. An operation on several keys counts for each
 of them.
 
-A key's recovery bound is counted from its own first failure, because a few failures long after
-healing may only be due to a brief election. The exception is a system that has reported all along
-that it has not settled: there the bound is counted from the healing.
-
 The *kind* of an operation is its name, such as `read`. The final phase has two parts: the final
 reads, and from `retry_start_ns` on the retries.
 
@@ -16,7 +12,9 @@ the whole cluster. If a retry then succeeds at n1, what remains is an outage of 
 that counts only if reads hardly ever failed before the faults. Otherwise n2 may be right to refuse,
 because it does not lead the key's shard.
 
-Sets of operations are masks over the history, or arrays of its rows.
+Sets of operations are masks over the history, or arrays of its rows. `Service` has ready-made
+masks, such as `is_final` for the final phase and `node_masks[node]` for the clients of a node. An
+`Outage` is a series of failures with no answer between them.
 """
 
 from __future__ import annotations
@@ -49,8 +47,10 @@ class _FailedKey(NamedTuple):
 def find_key_outages(service: Service) -> Iterator[Outage]:
     """Yield an outage for each key that has only failed, or that one node has failed to serve."""
     for kind, is_kind in service.kind_masks.items():
-        if not service.is_ok[is_kind].any() and not service.is_unsettled_but_serving:
-            # A kind that never succeeded may be a bug in the client. `stats` reports that.
+        has_ever_succeeded = service.is_ok[is_kind].any()
+        if not has_ever_succeeded and not service.is_unsettled_but_serving:
+            # The client may have a bug, which the checker `stats` reports. Such a kind is examined
+            # only if the system says that it has not settled, and yet serves other final requests.
             continue
         attempts = (
             is_kind & service.is_final & service.has_ended & _select_at_serving_nodes(service, kind)
@@ -81,6 +81,8 @@ def _select_failures(service: Service, kind: str) -> Booleans:
     Some failures may be proper answers, and get the benefit of the doubt. They lose it if the
     system itself reports a problem, that is, says that it has not settled.
     """
+    # `is_declared` means that the operation's meaning is known. `may_be_refused` means that a
+    # healthy system may refuse it, as it may a compare-and-set.
     function = service.meanings[kind]
     has_benefit_of_doubt = not service.is_unsettled_but_serving
     if has_benefit_of_doubt and function.is_declared and function.may_be_refused:
@@ -90,9 +92,8 @@ def _select_failures(service: Service, kind: str) -> Booleans:
     if has_benefit_of_doubt and function.only_reads:
         # A client may report a key that was never written as an error. So count failed reads only
         # for keys on which some operation took effect.
-        return ~service.is_ok & np.isin(
-            service.key_codes, service.key_codes[service.history.took_effect]
-        )
+        used_keys = service.key_codes[service.history.took_effect]
+        return ~service.is_ok & np.isin(service.key_codes, used_keys)
     if function.may_be_refused:
         return ~service.is_ok
     # A write that a healthy system never refuses has also failed if it was ok but not applied.
@@ -102,7 +103,13 @@ def _select_failures(service: Service, kind: str) -> Booleans:
 def _find_outages_of_kind(
     service: Service, kind: str, attempts: Booleans, failed: Booleans
 ) -> Iterator[Outage]:
-    """Yield the outages of the keys on which the last attempts of one kind have failed."""
+    """Yield the outages of the keys on which the last attempts of one kind have failed.
+
+    A key's recovery bound is counted from its own first failure, because a few failures long after
+    healing may only be due to a brief election. The exception is a system that has reported all
+    along that it has not settled: there `build_open_outage` counts the bound from the healing.
+    """
+    # The share of these operations that failed while the system was healthy.
     usual_share = service.measure_usual_failure_share(kind, at_serving_nodes=True)
     nodes_serve_all_keys = _do_nodes_serve_all_keys(service, kind)
 

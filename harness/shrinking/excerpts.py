@@ -239,7 +239,18 @@ def _keep_faults(script: Script, faults: frozenset[str]) -> Script:
 
 
 class _ScenarioExcerpts(Excerpts):
-    """Excerpts of a hunt's run: its scenarios, without the steps of the other faults."""
+    """Excerpts of a hunt's run: its scenarios, without the steps of the other faults.
+
+    A scenario is a list of steps. `Inject` starts a fault, and the `STEPS_NAMING_A_FAULT` refer to
+    it by its id: `AwaitFault` waits until it takes hold, `AwaitFailover` until another node has
+    taken over, and `Heal` ends it. For a candidate with only the fault b and two rounds:
+
+        original  Inject a, AwaitFailover a, Inject b, Sleep, Heal a, Heal b
+        round 1   Inject b, Sleep, Heal b
+        round 2   Inject b-round2, Sleep, Heal b-round2
+
+    A scenario with `needs_failover` brings its situation about only if a failover is really seen.
+    """
 
     @property
     def has_rounds(self) -> bool:
@@ -294,6 +305,7 @@ class _ScenarioExcerpts(Excerpts):
 
         A scenario without any of them is dropped, but its checks move to the previous one.
         """
+        # For each scenario that began in the original run: whether its situation came about.
         took_hold_by_index = Played.of(self._run.evidence.facts).took_hold
         throughout: list[Scenario] = []
         sequential: list[Scenario] = []
@@ -383,7 +395,8 @@ def _move_checks(dropped: Scenario, earlier: Scenario) -> Scenario:
     """Move the checks of a scenario to an earlier one, whose damage they may have found."""
     checks = (step for step in dropped.steps if isinstance(step, CheckService | CompareReplicas))
 
-    # Do not repeat the checks with which the earlier scenario already ends.
+    # Do not repeat the checks with which the earlier scenario already ends. There are two types of
+    # check, so look at its last two steps.
     added = [step for step in dict.fromkeys(checks) if step not in earlier.steps[-2:]]
     return structs.replace(earlier, steps=(*earlier.steps, *added))
 
@@ -409,6 +422,9 @@ class _ScheduleExcerpts(Excerpts):
 
         Each quiet period before a fault is cut to `LEAD_S`, and `skipped_s` adds up the time that
         was cut. A fault whose start condition can still be met keeps that condition.
+
+        For example, faults from 10 s to 13 s and from 30 s to 31 s now begin at 2 s and at 7 s, and
+        the load ends at 10 s.
         """
         chosen = [fault for fault in self._run.schedule or () if fault.id in candidate.faults]
         chosen.sort(key=lambda fault: self._find_span(fault.id))
