@@ -1,9 +1,15 @@
 """Reaches into the pods of this machine from a fault pod, without the container runtime.
 
-Each container under test gets its agent's folder as a read-only mount. Clock faults need that, and
-it marks the containers to heal if the fault pod is killed.
+On Kubernetes, the agents run in a privileged *fault pod* beside the pods under test. They see a
+container's files under /proc/PID/root, and enter its namespaces to change it.
 
-A *fault pod* is the privileged pod in which the agents run. Such a mount is called a *mark*.
+1. `share` mounts an agent's folder read-only into its container, which clock faults need.
+2. If the fault pod is killed, that mount stays. So it also serves as a *mark* on the containers
+   that may still have faults.
+3. `marks` finds these containers, and `heal_marked` heals them.
+
+A function that takes a `request` is a command of the agent. Words in double quotes are the fields
+of its request or answer.
 """
 
 from __future__ import annotations
@@ -34,7 +40,9 @@ _OPEN_TREE_CLONE = 1
 _EMPTY_PATH = 0x1000
 _MOVE_MOUNT_F_EMPTY_PATH = 4
 _DETACH = 2
+
 _TABLES = ("inet splitbrain", "ip splitbrain_dns", "ip splitbrain_pods")
+"""The nftables tables in which splitbrain keeps its firewall rules."""
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -44,9 +52,9 @@ def processes_of(uid: str) -> list[processes.Process]:
     Its id is in the names of their control groups; systemd writes it with underscores.
     """
     names = {uid, uid.replace("-", "_")}
-    members = (
-        p for name in names for p in processes.of_daemon(processes.Daemon("", container=name))
-    )
+    members: list[processes.Process] = []
+    for name in names:
+        members += processes.of_daemon(processes.Daemon("", container=name))
     return sorted(members, key=lambda process: (process.start_ticks, process.pid))
 
 
@@ -63,14 +71,21 @@ def join(pid: int, namespace: str) -> None:
 def share(request: dict[str, Any]) -> dict[str, Any]:
     """Mount the agent's folder into a "container", if that runs, at the same path."""
     folder = Path(paths.ROOT)
-    for first in processes_of(request["container"])[:1]:
-        if not Path(f"/proc/{first.pid}/root{folder}/agent").exists():
-            with errors_as(RefusedError, "cannot mount into the container (from Linux 5.12 on)"):
-                copy = _copy_mount(folder, read_only=True)
-                join(first.pid, "mnt")
-                folder.mkdir(exist_ok=True)
-                target = (_AT_FDCWD, bytes(folder), _MOVE_MOUNT_F_EMPTY_PATH)
-                require_success(libc.syscall(_MOVE_MOUNT, copy, b"", *target))
+    container_processes = processes_of(request["container"])
+    if not container_processes:
+        return {}
+
+    pid = container_processes[0].pid
+    is_mounted = Path(f"/proc/{pid}/root{folder}/agent").exists()
+    if not is_mounted:
+        with errors_as(RefusedError, "cannot mount into the container (from Linux 5.12 on)"):
+            # The folder is not visible from inside the container. So make a detached mount of it
+            # first, then enter the container, and attach the mount there.
+            copy = _copy_mount(folder, read_only=True)
+            join(pid, "mnt")
+            folder.mkdir(exist_ok=True)
+            target = (_AT_FDCWD, bytes(folder), _MOVE_MOUNT_F_EMPTY_PATH)
+            require_success(libc.syscall(_MOVE_MOUNT, copy, b"", *target))
     return {}
 
 
@@ -82,6 +97,7 @@ def heal_left(request: dict[str, Any]) -> dict[str, Any]:
     pod_processes = processes_of(request["pod"])
     marked = marks(pod_processes, "")
     for process, folder in marked:
+        # The lease is a deadline, in seconds since boot, that a living run keeps extending.
         lease = paths.read_text(Path(f"/proc/{process.pid}/root{folder}/run/splitbrain/lease"))
         if float(lease or 0) > time.clock_gettime(time.CLOCK_BOOTTIME):
             raise RefusedError("another run is testing this pod; if it was killed, wait 15 s")
@@ -130,8 +146,10 @@ def _remove_rules(pid: int) -> bool:
 def _remove_mark(pid: int, folder: Path) -> None:
     """End a container's clock skew, and unmount the agent's folder there.
 
-    Zeroing the 16 bytes of the skew file's header leaves it without layers. This enters the
-    container's mount namespace for good, so it must run in a child.
+    The file `skew` lists the active clock faults, and zeroing its header of 16 bytes empties that
+    list. The mark is read-only, so the file is written through a writable copy of the mount.
+
+    This enters the container's mount namespace for good, so it must run in a child.
     """
     join(pid, "mnt")
     with contextlib.suppress(FileNotFoundError):  # its agent has healed and left

@@ -6,9 +6,9 @@ then on the link's packet faults. A partition drops it if the link is cut when i
 arrives. Ordered links are like TCP: loss only delays messages, and none is duplicated.
 
 All draws for a message derive from its link and its number on that link, so traffic on other links
-does not change them. `bits(k)` returns 64 random bits, which are independent for each k. So
-`bits(k) * _UNIT_64 < p` is true with the probability p. The constants in calls such as `bits(2)`,
-`number=3` and the last argument of `uniform` only select independent draws.
+does not change them. A `Keyed` is a random source that never advances: the same `number` always
+gives the same draw, and different numbers give independent ones. So the values of these numbers
+mean nothing, but changing one would change how stored runs replay.
 """
 
 from __future__ import annotations
@@ -152,11 +152,12 @@ class SimNetwork(Network):
         swarm = self.swarm
         draws = Keyed(bits)
         duplicated = False
+        # `tail` is the share of messages that get an extra delay, of up to `tail_ns`.
         is_unusually_slow = (bits >> 32) * _UNIT_32 < swarm.tail
         if is_unusually_slow:
-            delay_ns += int(swarm.tail_ns * draws.bits(1) * _UNIT_64)
+            delay_ns += int(swarm.tail_ns * draws.bits(number=1) * _UNIT_64)
         if not self.ordered:
-            loss_and_duplicate_bits = draws.bits(2)
+            loss_and_duplicate_bits = draws.bits(number=2)
             if (loss_and_duplicate_bits & _LOW_32_BITS) * _UNIT_32 < swarm.loss:
                 return None
             duplicated = (loss_and_duplicate_bits >> 32) * _UNIT_32 < swarm.duplication
@@ -186,15 +187,16 @@ class SimNetwork(Network):
         duplicated = False
         for index, fault in enumerate(link.faults):
             rng = draws.child("trouble", index)
-            lost = rng.bits() * _UNIT_64 < fault.loss or rng.bits(1) * _UNIT_64 < fault.corrupt
+            # A corrupted packet would fail its checksum, so it counts as lost.
+            lost = _happens(fault.loss, rng, number=0) or _happens(fault.corrupt, rng, number=1)
             if self.ordered:
                 if lost:
                     delay_ns += RETRANSMIT_NS
             elif lost:
                 return None
-            elif rng.bits(2) * _UNIT_64 < fault.reorder:
+            elif _happens(fault.reorder, rng, number=2):
                 continue  # it is not delayed, and so overtakes others
-            elif rng.bits(3) * _UNIT_64 < fault.duplicate:
+            elif _happens(fault.duplicate, rng, number=3):
                 duplicated = True
 
             delay_ns += _draw_fault_delay_ns(fault, rng)
@@ -243,13 +245,17 @@ class SimNetwork(Network):
             )
 
 
+def _happens(probability: float, rng: Keyed, *, number: int) -> bool:
+    return rng.bits(number) * _UNIT_64 < probability
+
+
 def _draw_fault_delay_ns(fault: PacketFault, rng: Keyed) -> int:
     """Draw the delay that a packet fault adds to one message."""
     delay_ms = fault.delay_ms
     jitter_ms = fault.jitter_ms
     if jitter_ms:
-        first_draw = rng.uniform(1e-12, 1.0, 10)
-        second_draw = rng.uniform(0.0, 1.0, 11)
+        first_draw = rng.uniform(1e-12, 1.0, number=10)
+        second_draw = rng.uniform(0.0, 1.0, number=11)
         if fault.distribution == "uniform":
             delay_ms += jitter_ms * (2 * second_draw - 1)
         elif fault.distribution == "pareto":

@@ -11,7 +11,8 @@ A partition may also reject packets, so that senders get an error instead of a t
 reply from the receiver could not cross the partition. So a second layer on each sender makes the
 sender's own kernel refuse the packets.
 
-On Kubernetes, `expiry.guard` adds rules that disable a chain once its lease is no longer renewed.
+On Kubernetes, `expiry.guard` adds rules that disable a chain unless the agent keeps renewing
+it, so that a partition does not outlive a killed agent.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ from ..network import expiry, probe
 from ..tool import RefusedError, nft, run_tool
 
 INTENT = "partition"
+"""The name under which `paths.intend` notes on disk that this node needs healing. The note is
+written before any rule, and `paths.forget` removes it after the last one."""
 TABLE = "inet splitbrain"
 _FIRST_DROP_LIMIT_S = 0.5
 _REJECTIONS = ("meta l4proto tcp reject with tcp reset", "reject")
@@ -69,6 +72,8 @@ def _rules(addresses: list[str], to: str | None) -> list[str]:
 
 def felt(request: dict[str, Any]) -> dict[str, Any]:
     """Wait briefly until a layer has dropped an IPv4 packet, and an IPv6 packet if one is due.
+
+    A dropped packet proves that the partition has taken hold.
 
     request: "layer"; "ipv6": whether an IPv6 packet is sure to come.
 
@@ -142,7 +147,10 @@ COMMANDS = {
 
 
 def heal(layer: str | None) -> list[str]:
-    """Remove a layer, or all; the table is removed with the last."""
+    """Remove a layer, or all for None; the table is removed with the last.
+
+    Return the kinds of fault that were undone: ["partition"], or [] if there was no layer at all.
+    """
     chains = _chains()
     chain = None if layer is None else short_name(layer)
     has_other_layers = any(other != chain for other in chains)
@@ -163,7 +171,15 @@ def _chains() -> list[str]:
 
 
 def _read_drops(chain: str) -> dict[str, Any]:
-    """Return the addresses from which a layer drops packets, and how many it has dropped so far."""
+    """Return the addresses from which a layer drops packets, and how many it has dropped so far.
+
+    A chain has at most one drop rule for each IP version. `nft -j` lists its expressions like this:
+
+        {"match": {"left": {"payload": {"protocol": "ip", ...}}, "right": SOURCES, ...}}
+        {"counter": {"packets": 3, ...}}
+
+    SOURCES is one address, or {"set": [...]}. The chain's other rules have no counter.
+    """
     listed = run_tool("nft", "-j", "list", "chain", *TABLE.split(), chain)
     drops: dict[str, Any] = {"drops_from": [], "packets": 0}
     for item in json.loads(listed)["nftables"]:
