@@ -1,4 +1,9 @@
-"""Adapts a user's nemesis: checks its proofs, and gives it the testbed that it was written for."""
+"""Adapts a user's nemesis: checks its proofs, and gives it the testbed that it was written for.
+
+The base class `Adapter` reads the attributes and methods (*members*) of a user's object, and then
+stands in for that object. It calls the two hooks below while it does so. The user's class either
+inherits from `Nemesis` (`_inherits`), or is a *plain* class that merely has the right methods.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,12 @@ class NemesisAdapter(Adapter, Nemesis):
     def _completed(self, members: dict[str, Any]) -> dict[str, Any]:
         """Return the members of the user's class, with wrappers around those that need one."""
         if not self._inherits:
+            # `_source` is the name that the user gave. "faults.py:Flood" yields the kind "Flood".
             members["kind"] = members.get("kind") or self._source.rpartition(":")[2]
         members["inject"] = partial(_inject_and_check_proof, members["inject"])
+
+        # These methods take a testbed. They get one that also accepts the names of earlier
+        # releases, such as `network.mend` for `network.heal`.
         for name in members.keys() & {"unavailable", "prepare", "inject", "heal"}:
             members[name] = with_former_testbed(members[name])
         return members

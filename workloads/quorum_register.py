@@ -40,9 +40,13 @@ class QuorumRegister(KeyedWorkload[QuorumParameters]):
     name = "quorum-register"
     vocabulary = Vocabulary.of(READ, WRITE)
     parameters = QuorumParameters
+    # A run may replace the numbers that are written and read with texts of varying sizes.
     opaque_values = OF_REGISTERS
+    # The parameter that selects the level of consistency to check.
     level_parameter = "promise"
+    # At the end, this many recently used keys are read at every node.
     read_everywhere = KEYS_READ_AT_EVERY_NODE
+    # The values that a hunt may choose for each parameter. `KeyParameters` declares the first two.
     drawable_parameters = {
         "ops_per_key": (10, 1000),
         "concurrent_keys": (1, 5),
@@ -51,13 +55,15 @@ class QuorumRegister(KeyedWorkload[QuorumParameters]):
 
     def operations(self, load: Load, parameters: QuorumParameters, rng: Keyed) -> Generator:
         weights = (parameters.reads, parameters.writes, 0)  # no compare-and-set
-        # The prefix of a key selects its level in the reference store; lww is last-write-wins.
+        # Keys look like "lww/7". In splitbrain's own reference store, the prefix selects the key's
+        # level of consistency; lww is last-write-wins.
+        prefix = "strong" if parameters.promise == "strong" else "lww"
         return key_by_key(
             load,
             rng,
-            "key",
-            parameters.keys,
-            lambda key_rng, _: OneRegister(key_rng, weights),
-            prefix="strong" if parameters.promise == "strong" else "lww",
+            name="key",
+            keys=parameters.keys,  # how many are in use at once, and for how many operations
+            make=lambda key_rng, _key_number: OneRegister(key_rng, weights),
+            prefix=prefix,
             are_registers=True,
         )

@@ -101,6 +101,7 @@ def _read_files(
     if failed_cas not in (None, _OBSERVED, _DROPPED):
         raise UsageError(f"a failed compare-and-set is observed or dropped, not {failed_cas!r}")
 
+    # Readers need a file, so `piped` is a temporary copy of standard input, or else None.
     with plain_file(STANDARD_INPUT) if STANDARD_INPUT in paths else nullcontext() as piped:
         files = [piped if piped and path == STANDARD_INPUT else path for path in paths]
         reader_state = ReaderState(for_own_code=for_own_code)
@@ -173,10 +174,12 @@ def _read_file(
 ) -> Imported:
     """Read one uncompressed file, and record its renamed and ignored fields in `reader_state`."""
     file_format = detect_format(path)
+    # Some formats hold a finished history, which needs none of the steps below.
     if file_format.history_reader:
         imported: Imported = read_with(file_format.history_reader, path, reader_state)
         return imported
 
+    # A header is a first line with facts and checkers, which splitbrain writes when it exports.
     header = read_header(path) if file_format.has_header else None
     cas_meaning = failed_cas or (_OBSERVED if file_format.observes_failed_cas else _DROPPED)
     paired = _read_operations(
@@ -206,6 +209,7 @@ def _read_file(
         notes.append(KAFKA_NOTE)
         facts = {**KAFKA_FACTS, **facts}
 
+    # The header may say that the first few operations only set each key to its initial value.
     if header and header.first_writes:
         history = without_first_writes(history, header.first_writes, Facts(facts).initial, path)
 
@@ -225,7 +229,11 @@ def _read_file(
 
 
 def _offer_dropped_fields(paired: Paired, reader_state: ReaderState, labels: Labels | None) -> None:
-    """List what pairing has dropped among the ignored fields, so that it can be recovered."""
+    """List what pairing has dropped among the ignored fields, so that it can be recovered.
+
+    Pairing loses two things. It renames final reads to plain reads (`paired.aliases` has the names
+    that it replaced). And if a write completes with another value, it keeps only the invoked one.
+    """
     if not FINAL_READS.isdisjoint(paired.aliases):
         reader_state.ignored_names.add(FINAL_READ_FIELD)
     if paired.changed_value_count:
@@ -242,7 +250,8 @@ def _collect_facts(
     facts: dict[str, Value] = {"initial": None, **file_format.facts}
     if not is_timed:
         facts["realtime"] = False
-        # In a format that can have times, only a file written for the checker Elle lacks them.
+        # Some formats never have times. In the others, a file lacks them only if it lists just the
+        # completions of transactions, as files for Jepsen's checker Elle do.
         is_always_untimed = bool(file_format.operation_reader) or file_format is DBCOP
         if not is_always_untimed:
             facts[ONLY_COMPLETIONS_FACT] = True
@@ -259,8 +268,13 @@ def _read_operations(
     *,
     observe_failed_cas: bool,
 ) -> Paired:
-    """Return the operations of a file, from the fast reader if possible (see `known_formats`).
+    """Return the operations of a file, from the first of its format's readers that applies.
 
+    1. `operation_reader` is for files that list whole operations, which need no pairing.
+    2. `fast_reader` reads all events as columns, but gives up on an unusual file.
+    3. `event_reader` yields the events one by one.
+
+    labels: collects the values of ignored fields. It is None when a file is first read.
     observe_failed_cas: whether a failed compare-and-set proves that the key had another value.
     """
     if file_format.operation_reader:

@@ -46,6 +46,11 @@ def _concatenate_attribute(name: str) -> Callable[[WithRoleSystems], Sequence[st
 
 
 def _with_packages_of_parts(whole: WithRoleSystems, own: Iterable[str]) -> Sequence[str]:
+    """Return the user's Debian packages, followed by those that the parts need.
+
+    A *home* is a directory with a system's programs. A part with a default release has one, and
+    then needs only its `packages_with_home`.
+    """
     packages = [*own]
     for part in whole.parts.values():
         packages += needed_packages(part, has_home=part.default_release is not None)
@@ -90,6 +95,7 @@ class WithRoleSystems(System):
     by `controller/start_up.py`, before the user's daemons start.
     """
 
+    # `computed_default(f)` is like `property(f)`, except that the attribute can be assigned to.
     facts = computed_default(_facts)
     recovery_bound_s = computed_default(lambda whole: whole.facts.get("recovery_bound_s"))
     settle_limit_s = computed_default(_settle_limit_s)
@@ -115,8 +121,9 @@ class WithRoleSystems(System):
         self.parts = parts
         self.systems = (own, *parts.values())
 
-        # If no system implements a method, replace this class's version with the user's inherited
-        # default, so that `implemented` reports it as missing from the whole too.
+        # `implemented(method)` is false only for a default that is inherited from `System`. This
+        # class overrides `primaries`, for example, so the whole would always seem to know its
+        # leaders. If no system implements such a method, hide the override behind the default.
         for name, member in members_of(System).items():
             is_method = member.parameters is not None
             if is_method and not any(implemented(getattr(system, name)) for system in self.systems):
@@ -153,6 +160,8 @@ class WithRoleSystems(System):
         specs = system.daemons(node, visible_topology)
         if system is not self.__wrapped__:
             return specs
+
+        # `spec.after` names the daemons to wait for. One node of each part supplies these names.
         first_nodes = [topology.of(role).nodes[0] for role in self.parts]
         part_daemons = [
             spec.name for first in first_nodes for spec in self.daemons(first, topology)

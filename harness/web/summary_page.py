@@ -3,6 +3,9 @@
 A summary is the stored result of a campaign, which is a hunt or a series of seeds. The functions
 here return the values for the template campaign.html. A group is one kind of failure with the seeds
 that showed it, and a card is the box that explains an anomaly, as on the page of a run.
+
+Stored texts may come from the tested system. So they pass through `UNICODE.text(text, limit)`,
+which escapes unprintable characters and shortens the text to the limit.
 """
 
 from __future__ import annotations
@@ -68,6 +71,39 @@ REASON_LIMIT = 1000
 CARD_WIDTH = 100
 _RUN_LINK = "the page of this run, with all operations"
 _RUN_PAGE = "splitbrain.report.page"
+"""The package of a run's page, whose card template and styles this page shares."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Store:
+    """The store that holds a summary. It may have been moved since the summary was written.
+
+    So only the last two parts of a recorded path are used: the run's folder and its name.
+    """
+
+    path: Path
+    is_served: bool
+
+    def run(self, stored: str) -> Path | None:
+        """Return the directory of a run; None if its name or a link leads out of the store."""
+        path = self.path.joinpath(*Path(stored).parts[-2:])
+        has_folder_and_name = len(path.parts) == len(self.path.parts) + 2
+        return (
+            path
+            if has_folder_and_name and path.resolve().parent.parent == self.path.resolve()
+            else None
+        )
+
+    def find_first_run(self, group: FailureGroup) -> Path | None:
+        """Return the directory of the first run that was stored for a kind of failure, if any."""
+        return next(map(self.run, group.stored.values()), None)
+
+    def address(self, run: Path) -> str | None:
+        """Return the link to a run's page; None without a server if that page was not written."""
+        name = quote(os.fsencode("/".join(run.parts[-2:])))
+        if self.is_served:
+            return f"/runs/{name}"
+        return f"../{name}/{PAGE}" if (run / PAGE).is_file() else None
 
 
 def write_summary_page(file: Path) -> Path:
@@ -79,6 +115,7 @@ def write_summary_page(file: Path) -> Path:
 def campaign_page(file: Path, *, is_served: bool = True) -> str:
     """Return the page of a summary: findings with their evidence, and what was tested."""
     plan, summary = read_summary(file)
+    # A summary is stored as STORE/FOLDER/FILE.
     store = _Store(Path(os.path.normpath(file / "../..")), is_served)
     system = plan.get("system")
     if isinstance(summary, HuntSummary):
@@ -130,6 +167,7 @@ def _describe_hunt(hunt: HuntSummary, store: _Store) -> dict[str, Any]:
         "errors": [UNICODE.text(line, LINE_LIMIT) for line in rare_error_lines(hunt)],
         "about": [UNICODE.text(line, REASON_LIMIT) for line in about],
         "tables": _tested_tables(hunt.tested, hunt.code) if hunt.tested else (),
+        # Here "pace" is how many distinct behaviours the runs showed, and how many more to expect.
         "pace": pace_text(hunt.coverage) if hunt.coverage.behaviours and not hunt.tested else "",
     }
 
@@ -153,6 +191,7 @@ def _describe_series(series: CampaignSummary, store: _Store) -> dict[str, Any]:
         "groups": [*failures, *_list_unknown_groups(series, series.command, store)],
         "about": [UNICODE.text(line, REASON_LIMIT) for line in summary_rule_lines(series.rules)],
         "pace": pace_text(series.coverage) if series.coverage.behaviours else "",
+        # Only a hunt has these sections.
         **dict.fromkeys(("held", "rechecked", "warnings", "errors", "tables"), ()),
     }
 
@@ -189,38 +228,6 @@ def _list_unknown_groups(
     return [{**_describe_group(group, command, store), "is_failure": False} for group in groups]
 
 
-@dataclass(frozen=True, slots=True)
-class _Store:
-    """The store that holds a summary. It may have been moved since the summary was written.
-
-    So only the last two parts of a recorded path are used: the run's folder and its name.
-    """
-
-    path: Path
-    is_served: bool
-
-    def run(self, stored: str) -> Path | None:
-        """Return the directory of a run; None if its name or a link leads out of the store."""
-        path = self.path.joinpath(*Path(stored).parts[-2:])
-        has_folder_and_name = len(path.parts) == len(self.path.parts) + 2
-        return (
-            path
-            if has_folder_and_name and path.resolve().parent.parent == self.path.resolve()
-            else None
-        )
-
-    def find_first_run(self, group: FailureGroup) -> Path | None:
-        """Return the directory of the first run that was stored for a kind of failure, if any."""
-        return next(map(self.run, group.stored.values()), None)
-
-    def address(self, run: Path) -> str | None:
-        """Return the link to a run's page; None without a server if that page was not written."""
-        name = quote(os.fsencode("/".join(run.parts[-2:])))
-        if self.is_served:
-            return f"/runs/{name}"
-        return f"../{name}/{PAGE}" if (run / PAGE).is_file() else None
-
-
 def _what_it_checks(checker: str) -> str:
     """Return the beginning of a built-in checker's summary, without its citations.
 
@@ -249,12 +256,14 @@ def _tested_tables(tested: Tested, code: CodeSummary | None) -> list[tuple[str, 
 
 def _describe_finding(finding: HuntedFailure, run_count: int, store: _Store) -> dict[str, object]:
     """Return what the page shows above the runs of a hunt's finding."""
+    # The entry is the finding as the terminal shows it: a title, lines and sections of evidence.
     entry = entry_of(finding, run_count)
+    # `accepted` is the reason for which the finding was accepted. It then gets no card or commands.
     needs_details = finding.accepted is None and bool(finding.checker)
     run = store.find_first_run(finding)
-    needs = "" if finding.needs is None else str(finding.needs)
+    needed_faults = "" if finding.needs is None else str(finding.needs)
     anomaly_card = (
-        _make_card(run, finding.failure, finding.explanation, needs)
+        _make_card(run, finding.failure, finding.explanation, needed_faults)
         if run and needs_details
         else None
     )
@@ -288,7 +297,11 @@ def _describe_finding(finding: HuntedFailure, run_count: int, store: _Store) -> 
 def _make_card(
     path: Path, failure: Failure, explanation: str = "", needs: str = ""
 ) -> Mapping[str, object] | None:
-    """Return the card of the anomaly that a finding quotes; None if its run is gone."""
+    """Return the card of the anomaly that a finding quotes; None if its run is gone.
+
+    explanation: the finding's text, by which its anomaly is found among those of the run.
+    needs: a text about the faults that reruns have shown to be necessary.
+    """
     try:
         run = show_path(path)
     except HarnessError:

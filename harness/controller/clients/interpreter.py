@@ -12,6 +12,15 @@ to end it without sending the operations that workers hold for a later time.
 
 In a *step*, a worker gets its next operation from the generator, or is told to wait. A *turn* is a
 step that was scheduled for later. A *frame* is a record that is already encoded for the journal.
+
+An operation passes through these methods, of which the base class has the first and the last:
+
+1. `_take_step` gets it from the generator.
+2. `_perform` adds it to `_in_flight`, and hands it to its client's thread.
+3. That thread calls `on_completion`. If it takes too long, `_give_up_overdue` ends the operation.
+4. `_complete` records the reply, or `_end_unknown` the lack of one.
+
+`DEBUG_CLOCK` is the monotonic clock, except that it stands still while a debugger waits.
 """
 
 from __future__ import annotations
@@ -171,7 +180,11 @@ class RealTimeInterpreter(EventInterpreter):
             raise
 
     def get_generator_call(self) -> Step | None:
-        """Return the call of the generator that is in progress, if any; for another thread."""
+        """Return the call of the generator that is in progress, if any.
+
+        A watchdog thread polls this to detect a user's generator that hangs. `Step` is the
+        watchdog's type for what a thread is doing now, and not the step of a worker.
+        """
         call = self._generator_call
         if call is None:
             return None
@@ -185,6 +198,8 @@ class RealTimeInterpreter(EventInterpreter):
         """
         if self._generator_call is None:
             return
+
+        # If the call ever returns, this flag keeps its thread from going on without the lock.
         self._is_call_abandoned = True
         self._generator = None
         self._is_cut = True
@@ -201,7 +216,10 @@ class RealTimeInterpreter(EventInterpreter):
         self._timers.wake_up.set()
 
     def _choose_timeout_s(self, index: int, worker: Worker) -> float:
-        """Return the timeout of an operation, or 0 for the usual one."""
+        """Return the timeout of an operation, or 0 for the usual one.
+
+        The fault `cancel` gives some operations a short timeout, which takes precedence.
+        """
         worker_timeout_s = self.worker_timeouts_s.get(worker.number, 0.0)
         return self.cancellations.timeout_s(index, worker) or worker_timeout_s
 
@@ -268,6 +286,7 @@ class RealTimeInterpreter(EventInterpreter):
             self._note_late(self._given_up.pop(record.invoke), record)
             return
 
+        # The record has real time. Subtract the time spent in debuggers to get `DEBUG_CLOCK` time.
         took_s = (record.time_ns - self._stopped_ns() - worker.invoked_ns) / 1e9
         worker.last_ok_latency_s = took_s if record.outcome == "ok" else 0.0
         self.cancellations.on_completion(record, took_s)
@@ -423,6 +442,7 @@ class Interpreter(RealTimeInterpreter):
             self._timers.wake_up.set()
 
     def on_push(self, record: Observe | Note, frame: bytes) -> None:
+        """Write a client's record that completes no operation, such as a message it received."""
         try:
             with self._lock:
                 if not self._closed:

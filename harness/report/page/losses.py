@@ -2,7 +2,8 @@
 
 A checker describes only a few anomalies of each name, and counts the others. The page marks every
 lost write, so the others are found again here. That is done cautiously: a write is marked if a
-checker lists it, or if it is missing in the same way as one that a checker described.
+checker lists it, or if it is missing in the same way as one that a checker described. The
+*proof* of an anomaly is the few operations that it cites, in the order of the history.
 
 Three kinds of number occur. A *row* is an operation's position in the history. A *write* is the
 position of a written value in `Written.row`; a transaction may have several. A *time* is an index
@@ -78,7 +79,11 @@ class Written:
 
 
 def lost(written: Written, verdicts: Mapping[str, Verdict]) -> Booleans:
-    """Return the mask of the writes that are lost."""
+    """Return the mask of the writes that are lost. verdicts: by the name of their checker.
+
+    Each verdict may contribute in three ways: the lost elements of sets and queues, all lost writes
+    at once, and the victims of the anomalies that it describes.
+    """
     is_lost = np.zeros(len(written.row), np.bool_)
     for checker, verdict in verdicts.items():
         elements = [anomaly for anomaly in verdict.anomalies if anomaly.name in ELEMENTS]
@@ -121,7 +126,7 @@ def counted_elements(verdicts: Mapping[str, Verdict]) -> Value:
 
 def _get_lost_count(verdict: Verdict, name: str) -> Value:
     """Return a checker's statistic "lost", or else how many anomalies of this name it found."""
-    counts = verdict.stats.get("found")
+    counts = verdict.stats.get("found")  # either one number, or a number for each name
     return verdict.stats.get("lost", counts.get(name) if isinstance(counts, dict) else counts)
 
 
@@ -245,7 +250,11 @@ def _select_one_write(written: Written, anomaly: Anomaly, position: int) -> Bool
 
 
 def _select_missing_in_logs(written: Written) -> Booleans:
-    """Return the messages that the final phase did not find in logs that it read completely."""
+    """Return the messages that the final phase did not find in logs that it read completely.
+
+    A log is a key that holds messages, as in Kafka. `send` appends a message and returns its
+    offset. `poll` takes an offset, and returns messages from there on.
+    """
     history = written.history
     keys = written.history.key.codes().items
     is_final_poll = (
@@ -268,6 +277,9 @@ def _select_skipped(written: Written, anomaly: Anomaly) -> Booleans:
 
     A message was skipped if it was present before some polls, and they passed its offset without
     returning anything at it. The checker names only the first such message.
+
+    For example, sends got the offsets 4 to 8, and later polls return only 4 and 7. Then 5 and 6
+    were skipped. 8 was not, since the polls did not get that far.
     """
     history = written.history
     is_skipped = np.zeros(len(written.row), np.bool_)
@@ -276,7 +288,7 @@ def _select_skipped(written: Written, anomaly: Anomaly) -> Booleans:
     # The result of a send is the offset of its message.
     first_offset = anomaly.operations[0].result if poll_rows else None
     if not isinstance(first_offset, int):
-        return is_skipped
+        return is_skipped  # the proof is not an acknowledged send that is followed by polls
 
     # Prefer the polls of the final phase, which read the log from its beginning.
     keys = history.key.codes().items

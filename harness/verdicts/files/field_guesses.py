@@ -26,6 +26,7 @@ class FieldGuess(NamedTuple):
     """A meaning that `--field` could give to a field."""
 
     meaning: str
+    """The MEANING in `--field NAME=MEANING`, such as "key"."""
     wording: str
     """What follows "the field NAME" in a message."""
     is_plausible: Callable[[History, Column], bool]
@@ -53,23 +54,31 @@ def _may_be_key(history: History, column: Column) -> bool:
     Every operation must have the field, and it must be neither constant nor a boolean. Also, some
     value of it must occur with different functions, as when a key is both written and read.
     """
-    if isinstance(history.argument, TransactionColumn) or not mark_present_rows(column).all():
+    has_transactions = isinstance(history.argument, TransactionColumn)  # they name their own keys
+    if has_transactions or not mark_present_rows(column).all():
         return False
 
-    key, _ = number_column(column)
-    _, first_rows = np.unique(key, return_index=True)
+    # Replace each value with a number, so that equal values have equal numbers.
+    key_numbers, _ = number_column(column)
+    function_numbers = history.f.items.astype(np.int64)
+    _, first_rows = np.unique(key_numbers, return_index=True)
     key_count = len(first_rows)
+
     # Three distinct values are enough to show that the field is not just true or false.
-    is_flag = {*column.take(first_rows[:3]).codes().dictionary} <= {"true", "false"}
-    has_one_function_per_key = _count_pairs(key, history.f.items.astype(np.int64)) == key_count
+    # `codes().dictionary` has the distinct values of a column as JSON texts.
+    sample_texts = {*column.take(first_rows[:3]).codes().dictionary}
+    is_flag = sample_texts <= {"true", "false"}
+    has_one_function_per_key = _count_pairs(key_numbers, function_numbers) == key_count
     if is_flag or key_count == 1 or has_one_function_per_key:
         return False
 
-    # A field that is constant in each process, and differs between all, names the client. As the
-    # key it would give each client a lock of its own, and hide every violation.
+    # A field that is constant in each process, and differs between all, names the client. In a
+    # history of locks, using it as the key would give each client a lock of its own, and hide every
+    # violation.
     sessions, session_numbers = np.unique(history.session, return_inverse=True)
-    names_client = key_count == _count_pairs(key, session_numbers) == len(sessions)
-    return not (names_client and "acquire" in history.functions)
+    names_client = key_count == _count_pairs(key_numbers, session_numbers) == len(sessions)
+    has_locks = "acquire" in history.functions
+    return not (names_client and has_locks)
 
 
 def _count_pairs(first: Integers, second: Integers) -> int:
@@ -85,6 +94,7 @@ def _may_be_flag(history: History, column: Column) -> bool:
     the words for failure in `FAILURE_WORDS`.
     """
     flags = column.take(np.flatnonzero(history.outcome == OK_CODE)).codes()
+    # Each item is an index into the dictionary of JSON texts, or -1 if the field is missing.
     texts = {flags.dictionary[code].lower() for code in np.unique(flags.items) if code >= 0}
     return len(texts) <= 2 and (texts == {"0", "1"} or not texts.isdisjoint(FAILURE_WORDS))
 
