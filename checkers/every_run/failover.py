@@ -74,8 +74,31 @@ DECLARE_TOLERATES = (
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _Problem:
+    """An outage during an absence."""
+
+    absence: Absence
+    outage: Outage
+    """Its `rows` are the failures, and `served_again_ns` is None if it never ended. It
+    `outlasts_bound` if enough of the failures began after the recovery bound."""
+    doubt: tuple[Rule, str] | None
+    """The rule that applies instead of an anomaly, and why; None if the system is to blame."""
+
+    @property
+    def only_warns(self) -> bool:
+        if self.doubt is None:
+            return False
+        rule, _ = self.doubt
+        return rule is Rule.OUTAGE_AT_END
+
+
 def judge_failovers(service: Service) -> Iterator[Verdict]:
-    """Yield the failover times, and a verdict on the worst outage."""
+    """Yield the failover times, and a verdict on the worst outage.
+
+    service: the history, with the recovery bound (`bound_s`), and masks of the operations of each
+    kind (`kind_masks`) and of the clients of each node (`node_masks`).
+    """
     quorum = Quorum.of(service.evidence.facts)
     if not (quorum.limits and service.node_masks):
         return  # the run did not record its quorum or its clients
@@ -96,28 +119,12 @@ def judge_failovers(service: Service) -> Iterator[Verdict]:
             unfinished.add(faults)
 
     if by_fault := {faults: times_s[faults] for faults in times_s if faults not in unfinished}:
+        # `figures` makes a verdict that only carries statistics.
         yield figures(failovers_s={**by_fault})
         if not unfinished:  # else the slowest failover has no known length
             yield figures(slowest_failover_s=max(by_fault.values()))
     if problems:
         yield _report_worst(service, problems)
-
-
-@dataclass(frozen=True, slots=True)
-class _Problem:
-    """An outage during an absence."""
-
-    absence: Absence
-    outage: Outage
-    doubt: tuple[Rule, str] | None
-    """The rule that applies instead of an anomaly, and why; None if the system is to blame."""
-
-    @property
-    def only_warns(self) -> bool:
-        if self.doubt is None:
-            return False
-        rule, _ = self.doubt
-        return rule is Rule.OUTAGE_AT_END
 
 
 def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
@@ -148,6 +155,8 @@ class _Judge:
         self._service = service
         self._circumstances = Circumstances(service)
         usual_s = failover_s(service.evidence.facts, service.bound_s)
+        # An outage is suspicious once it has lasted for two usual failovers, and for the share of
+        # the recovery bound at which a hunt would doubt the run.
         suspicious_s = max(2 * usual_s, Rule.OPEN_OUTAGE["share"] * service.bound_s)
         self._least_outage_ns = min(suspicious_s * NS, service.bound_ns)
         """A shorter outage is a usual failover, and is not reported."""
@@ -161,6 +170,8 @@ class _Judge:
         The time runs until the last kind and key stopped failing. It is None if the rest never took
         over. Outages of all operations come first, then those of kinds, then those of keys.
         """
+        # `traffic.rows` are the operations during the absence, and `rest_rows` are the same without
+        # the successes at isolated nodes. `keys` follows the consecutive failures of each key.
         traffic = self._traffic_reader.read(absence)
         keys = self._key_judge.track_streaks(traffic.rest_rows, absence.rest)
         problems = self._find_problems(absence, traffic, keys)
@@ -198,7 +209,7 @@ class _Judge:
     ) -> Iterator[_Problem]:
         """Yield the outages that are too long for a usual failover."""
         outages: list[Outage] = []
-        for kind in (None, *self._service.kind_masks):
+        for kind in (None, *self._service.kind_masks):  # None stands for all operations together
             outages += self._outage_finder.find_outages(
                 kind, absence, in_absence, least_ns=self._least_outage_ns
             )
@@ -210,7 +221,7 @@ class _Judge:
                 continue
             if reason := self._find_excuse(absence, outage):
                 yield _Problem(absence, outage, (Rule.OUTAGE_AT_END, reason))
-            elif outage.keys is not None:
+            elif outage.keys is not None:  # only some keys failed, which may be too weak a proof
                 yield _Problem(absence, outage, self._key_judge.find_doubt(absence, outage))
             else:
                 yield _Problem(absence, outage, None)
@@ -239,6 +250,8 @@ class _Judge:
         if not absence.is_tolerance_declared or not service.outlasts_bound(writes, from_ns):
             return
 
+        # These writes succeeded, but not at the rest. Present them as an outage of the rest, so
+        # that they are reported like the other problems.
         outage = Outage(
             kind="write",
             node=None,
@@ -260,8 +273,9 @@ class _Judge:
         if not outage.outlasts_bound:
             return f"the fault was too short to test the recovery bound of {service.bound_s:g} s"
 
+        # If an earlier fault hit the rest, it first gets one bound to recover from that, and then
+        # one for the failover. Only failures after both are proof.
         from_ns = max(outage.from_ns, absence.find_bound_start_ns(service.bound_ns))
-        # The rest gets extra time after an earlier fault. Only failures after that are proof.
         late = outage.rows[service.started_ns[outage.rows] >= from_ns + service.bound_ns]
         if len(late) < MIN_ATTEMPTS:
             return "the other nodes may still have been recovering from an earlier fault"

@@ -1,10 +1,13 @@
 """Compares the load, and the `require` blocks of a test, with their objectives.
 
-A missed limit is always reported. If it rests on measured times, its anomaly has a `Timing`, and
-the rules `too-few-samples` and `overload` decide whether it counts, as they do for users' checkers.
-
 An *objective* is a limit that the user declares, such as `max_outage_s`. Limits on times are
-multiplied by the pace. The *baseline* is the load before the first fault.
+multiplied by the pace. The *baseline* is the load before the first fault. A `require` block is a
+part of a test with objectives of its own, which apply only while it runs.
+
+A missed limit is always reported here, but chance or a busy machine may explain slowness. So an
+anomaly that rests on measured times gets a `Timing`, with the period and the number of `samples`.
+Rules later withdraw the anomaly, and make the verdict unknown, if there were fewer samples than
+`min_samples`, or if this machine was overloaded in that period.
 """
 
 from __future__ import annotations
@@ -39,6 +42,7 @@ def check_objectives(evidence: Evidence, findings: AnomalyCollector) -> int:
     for objectives in read_record(evidence.facts, OBJECTIVES, list[Objectives], default=[]):
         limit_count += _ObjectivesCheck(evidence, objectives, None, findings).run()
 
+    # Only a run that a test has driven has a transcript.
     transcript = read_transcript(evidence.facts)
     for block in transcript.blocks if transcript else ():
         limit_count += _ObjectivesCheck(evidence, block.objectives, block, findings).run()
@@ -57,6 +61,7 @@ class _ObjectivesCheck:
     ) -> None:
         is_counted = None if objectives.f is None else evidence.history.is_f(objectives.f)
         self._meter = LoadMeter(evidence, is_counted)
+        """Finds and counts the requests of any period. Its `load` and `baseline` are periods."""
         self._objectives = objectives
         self._block = block
         self._findings = findings
@@ -119,6 +124,7 @@ class _ObjectivesCheck:
 
     def _select_fast_failures(self, failed: Requests) -> Requests:
         """Return the failures that came too soon to be timeouts."""
+        # Use the same threshold as the rule that overload does not excuse prompt refusals.
         prompt_s = Rule.OVERLOAD_IN_RECOVERY["prompt_s"]
         timeout_s = Facts(self._meter.evidence.facts).operation_timeout_s
         if timeout_s is not None:
@@ -173,6 +179,11 @@ class _ObjectivesCheck:
         self._report("long-outage", text, attempts.rows, timing)
 
     def _check_throughput(self, min_share: float) -> None:
+        """Compare the rate of successes in the block, or after the baseline, with the earlier rate.
+
+        For example, with 100 successes a second earlier and a share of 0.5, a period of 10 s needs
+        500 successes. If it has 400, the shortfall is 0.2.
+        """
         meter = self._meter
         period = self._period
         where = self._where

@@ -44,6 +44,16 @@ _ROUTES = ("clusters", "versions", OWN_SEARCH, PORCUPINE)
 _REFUSED = "refused compare-and-sets"
 
 
+def _count_refusals(encoded: EncodedKey) -> int:
+    """Count the refusals in a key's `partition`, which has its operations as parallel lists."""
+    return encoded.partition.kind.count(MISMATCHED_CAS)
+
+
+def _count_completed(encoded: EncodedKey) -> int:
+    """Count the operations of a searched key whose outcome is known."""
+    return sum(1 for end in encoded.partition.return_ if end != PENDING)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchResults:
     """The keys that needed a search, and their results."""
@@ -66,9 +76,19 @@ class DecidedKeys:
     history: History
     model: Model
     initial: Value
+    """The value of a key before its first write."""
     phrases: Phrases
+    """Puts operations into words for explanations."""
     judged: ClusterResults
-    """The result of the route by clusters. `judged.parts.key` has the key number of each row."""
+    """The result of the route by clusters, which also numbers the keys and classifies the rows:
+
+        judgement                     by key number, its `Judgement`
+        parts.key                     by row, the number of its key
+        parts.is_unknown              by row, whether its outcome is unknown
+        parts.reads, parts.refusals   the rows of these operations
+
+    So indexing an array of keys with `parts.key` gives an array with one element for each row.
+    """
     confirmed: Integers
     """The numbers of the keys that the route by versions has proved linearizable."""
     searched: SearchResults
@@ -129,7 +149,7 @@ class DecidedKeys:
         return lost_writes.find_lost_writes(self.history, self.judged.parts).invoke_indexes()
 
     def _add_hint(self, anomaly: Anomaly) -> Anomaly:
-        """Add a hint to a `thin-air-read` if its value was written in another form."""
+        """Add a hint to a read of an unwritten value, if that was written in another form."""
         if anomaly.name != "thin-air-read":
             return anomaly
         observer = anomaly.operations[-1]
@@ -150,9 +170,10 @@ class DecidedKeys:
     def describe_progress(self, encoded: EncodedKey, answer: Answer) -> str:
         """Return what is known of a key that no search decided."""
         if self.judged.judgement[self._get_key_number(encoded)] == Judgement.REFUSALS_UNDECIDED:
-            number = encoded.partition.kind.count(MISMATCHED_CAS)
+            # Clusters have ordered everything else, and left only the refusals to the search.
+            number = _count_refusals(encoded)
             return f"all but its {number} {_REFUSED} is linearizable"
-        ended = sum(1 for end in encoded.partition.return_ if end != PENDING)
+        ended = _count_completed(encoded)
         return f"the first {answer.checked} of {ended} completed operations are linearizable"
 
     def stats(self) -> dict[str, Value]:
@@ -163,6 +184,7 @@ class DecidedKeys:
             "routes": self._count_routes(),
             "keys": int((self.judged.judgement != Judgement.UNUSED).sum()),
             "operations": len(self.history),
+            # This is a number of operations, despite the field of the same name.
             "judged": self._count_used(),
             "keys_illegal": illegal,
             "keys_unknown": len(self.searched.keys) - verdicts["illegal"] - verdicts["ok"],
@@ -241,7 +263,7 @@ class DecidedKeys:
         refused = int((judgement_by_refusal == Judgement.ILLEGAL).sum())
         for encoded, answer in self.searched.answers:
             if answer.answer == "unknown":
-                refused += encoded.partition.kind.count(MISMATCHED_CAS)
+                refused += _count_refusals(encoded)
         return refused
 
     def _list_illegal_by_clusters(self) -> list[int]:
@@ -270,7 +292,7 @@ class Totals:
     """Stale reads that only versions prove. They are shown only if no key is illegal."""
 
     def add(self, results: DecidedKeys) -> None:
-        """Add a batch."""
+        """Add the figures of a batch, and explain its anomalies unless there are enough already."""
         stats = results.stats()
         self._stats = sum_stats(self._stats, stats)
         self._has_success |= bool((results.history.outcome == OK_CODE).any())
@@ -284,6 +306,7 @@ class Totals:
             if len(self._illegal_key_anomalies) < _ANOMALY_LIMIT:
                 self._illegal_key_anomalies += results.anomalies()
         elif not self._illegal_key_anomalies and len(self._stale_by_version) < _ANOMALY_LIMIT:
+            # A batch without illegal keys can have no other anomalies than these.
             self._stale_by_version += results.anomalies()
 
     def explain_emptiness(self) -> str | None:

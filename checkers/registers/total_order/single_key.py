@@ -5,7 +5,8 @@ writes that compare-and-sets link in a chain. Contiguous operations form a block
 in block A and then in block B, A must precede B. A key has an order if and only if these
 constraints form no cycle.
 
-An *entry* is the index of an operation in `Accesses`. A *step* is a pair of consecutive
+`Accesses` has the operations as parallel arrays: their `key` and `session`, whether each `reads`
+or `writes`, and its `source`. An *entry* is an index into them. A *step* is a pair of consecutive
 operations of one session on one key. The value that the first leaves cannot be newer than the value
 that the second finds.
 
@@ -67,6 +68,14 @@ class _Blocks:
     that of key number k is identified by `len(accesses) + k`.
 
     value_found, value_left: for each entry, the value that it found and the value that it left.
+
+    For example, with the entries 0 to 3 of one key:
+
+        entry  operation    value_found  value_left  block  depth
+        0      write a      0            0           0      0
+        1      cas a to b   0            1           0      1
+        2      read b       1            1           (wrote no value)
+        3      write c      3            3           3      0
     """
 
     block: Integers
@@ -112,7 +121,14 @@ class _Blocks:
 def add_single_key_violations(
     case: RegisterHistory, past: Past, findings: AnomalyCollector
 ) -> bool:
-    """Add the anomalies of single keys that no order explains; return whether there are any."""
+    """Add the anomalies of single keys that no order explains; return whether there are any.
+
+    There are three tests, and only the first that fails is reported: no chain may fork, no step may
+    go back within a chain, and the steps between blocks may form no cycle.
+
+    case: the accesses, with the means to describe them.
+    past: their causal order, of which only the order within sessions is used.
+    """
     if _add_lost_updates(case, findings):
         return True
 
@@ -147,7 +163,7 @@ def _add_block_cycles(
     # The block of the initial value precedes all others, so any step into it is a violation. Adding
     # the opposite edge turns that step into a cycle, which the search below finds.
     into_initial = to_block >= len(case.accesses)
-    cost = 1
+    cost = 1  # all edges count alike in the search for a shortest cycle
     edges = Edges.concatenate(
         (from_block, to_block, cost), (to_block[into_initial], from_block[into_initial], cost)
     )
