@@ -1,4 +1,11 @@
-"""The command `new test`: turns a failing run into a pytest case."""
+"""The command `new test`: turns a failing run into a pytest case.
+
+The test is written from a shrunk run. That is the named run itself if it has been shrunk for the
+wanted symptom, or else the result of an earlier shrink in the store, or else of a new one.
+
+Each shrunk run has a record of its `symptom` and its `needs`: the faults that are left, and how
+often runs failed with and without them.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +39,13 @@ def new_test(
     store: Path,
     trust: bool,
 ) -> None:
-    """Write the test of a run, which is shrunk first unless that has been done already."""
+    """Write the test of a run, which is shrunk first unless that has been done already.
+
+    run: a stored run, or a finding of a hunt.
+    anomaly: the anomaly to test for, if the user has named one.
+    to: the new file, or the directory for it.
+    time_limit, workers: the limits for shrinking.
+    """
     to = to or Path()
     is_file = to.suffix == ".py"
     folder = to.parent if is_file else to
@@ -47,9 +60,9 @@ def new_test(
     from splitbrain.store.needs_file import read_needs  # noqa: PLC0415
     from splitbrain.verdicts.check import show_path  # noqa: PLC0415
 
-    result = show_path(path)
+    result = show_path(path)  # loads the run with its verdicts, and prints nothing
 
-    # Only a run that shrinking has produced has this record of its symptom and failure rate.
+    # The record is None unless shrinking has produced this run.
     shrink_record = read_needs(path)
     requested_symptom = (
         named_symptom(result, anomaly)
@@ -70,7 +83,7 @@ def new_test(
 
     assert result.plan is not None
     assert shrink_record is not None
-    file = to if is_file else _free_file(folder, function_name(shrink_record.symptom))
+    file = to if is_file else _choose_unused_file(folder, function_name(shrink_record.symptom))
     source = regression_test(result.plan, shrink_record.symptom, shrink_record.needs, folder)
     _write_new_file(file, source)
     print_line(f"{shrink_record.symptom.anomaly} {shrink_record.needs}")
@@ -155,7 +168,7 @@ def _write_new_file(file: Path, text: str) -> None:
         raise UsageError(f"cannot write {file}: {error.strerror}", advice="change --to") from error
 
 
-def _free_file(folder: Path, name: str) -> Path:
+def _choose_unused_file(folder: Path, name: str) -> Path:
     """Return a file that does not exist yet: several findings may have the same anomaly."""
     names = chain([name], (f"{name}_{number}" for number in count(2)))
     return next(file for stem in names if not (file := folder / f"{stem}.py").exists())

@@ -1,4 +1,13 @@
-"""Compiles the libraries for skewed clocks and for stacks of crashes, once, into the cache."""
+"""Compiles the libraries for skewed clocks and for stacks of crashes, once, into the cache.
+
+    clock_preload   skews the wall clock of a program; loaded by LD_PRELOAD
+    vdso_clock      does so for programs that read the clock without libc, such as those in Go
+    emulator_clock  replaces the clock that QEMU itself reads, so that emulated runs repeat exactly
+    crash_stack     logs the stack of a program that dies of a signal; loaded by LD_PRELOAD
+
+Their C sources are in this package. The name of each cached file has a hash of all sources and
+compiler arguments, so a change to either leads to a new compilation.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +40,8 @@ _VERSION_SCRIPT = "clock_preload.map"
 _FREESTANDING_FLAGS = ("-ffreestanding", "-fno-stack-protector", "-mgeneral-regs-only", "-nostdlib")
 """For code that is mapped into running programs, where it can rely on no libc."""
 # The compiler arguments of the libraries that hosts get, by name. `vdso_clock` supports only the
-# processor architecture `MACHINE`.
-_FOR_HOSTS = {
+# processor architecture `MACHINE`, which is x86-64.
+_HOST_LIBRARY_ARGUMENTS = {
     "clock_preload": (
         *_LIBRARY_FLAGS,
         "clock_preload.c",
@@ -49,11 +58,11 @@ _FOR_HOSTS = {
 _EMULATOR_LIBRARY = "emulator_clock"
 _CRASH_LIBRARY = "crash_stack"
 _COMPILER_ARGUMENTS = {
-    **_FOR_HOSTS,
+    **_HOST_LIBRARY_ARGUMENTS,
     _EMULATOR_LIBRARY: (*_LIBRARY_FLAGS, "emulator_clock.c"),
     _CRASH_LIBRARY: (*_LIBRARY_FLAGS, "-U_FORTIFY_SOURCE", "crash_stack.c", "-ldl"),
 }
-_LIMIT_S = 60.0
+_COMPILE_LIMIT_S = 60.0
 ADVICE = "apt-get install gcc libc6-dev"
 
 
@@ -84,7 +93,7 @@ def emulator_clock() -> Path:
     return compiled_libraries((_EMULATOR_LIBRARY,))[f"{_EMULATOR_LIBRARY}.so"]
 
 
-def compiled_libraries(names: Iterable[str] = tuple(_FOR_HOSTS)) -> Mapping[str, Path]:
+def compiled_libraries(names: Iterable[str] = tuple(_HOST_LIBRARY_ARGUMENTS)) -> Mapping[str, Path]:
     """Return the file of each library; they are compiled once for each version of the source.
 
     Raises: SetupError when there is no compiler, or compiling fails.
@@ -94,11 +103,12 @@ def compiled_libraries(names: Iterable[str] = tuple(_FOR_HOSTS)) -> Mapping[str,
     source_hash = hashlib.sha256(repr((sources, _COMPILER_ARGUMENTS)).encode()).hexdigest()[:16]
     folder = platformdirs.user_cache_path("splitbrain") / "clock_libraries"
     return {
-        f"{name}.so": _library(sources, name, folder / f"{name}-{source_hash}.so") for name in names
+        f"{name}.so": _compile_if_missing(sources, name, folder / f"{name}-{source_hash}.so")
+        for name in names
     }
 
 
-def _library(sources: Mapping[str, bytes], name: str, library_path: Path) -> Path:
+def _compile_if_missing(sources: Mapping[str, bytes], name: str, library_path: Path) -> Path:
     with errors_as(SetupError, f"the clock libraries cannot be kept in {library_path.parent}"):
         if not library_path.is_file():
             library_path.parent.mkdir(parents=True, exist_ok=True)
@@ -119,9 +129,9 @@ def _compile(sources: Mapping[str, bytes], name: str, library_path: Path) -> Non
         fresh = folder / library_path.name
         try:
             command = (program, "-o", str(fresh), *_COMPILER_ARGUMENTS[name])
-            done = run_tool(command, folder=folder, limit_s=_LIMIT_S)
+            done = run_tool(command, folder=folder, limit_s=_COMPILE_LIMIT_S)
         except subprocess.TimeoutExpired as error:
-            raise SetupError(f"compiling {name} took more than {_LIMIT_S:g} s") from error
+            raise SetupError(f"compiling {name} took more than {_COMPILE_LIMIT_S:g} s") from error
         if done.returncode != 0:
             raise SetupError(f"{name} cannot be compiled: {first_error(done)}", advice=ADVICE)
         fresh.replace(library_path)  # atomic, so that no other process sees half a library

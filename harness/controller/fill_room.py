@@ -21,7 +21,8 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
 from splitbrain.core.system import FILL_BYTES
 from splitbrain.util.machine_load import free_memory
-from splitbrain.values.sizes import FACT, KIB, MIB
+from splitbrain.values.sizes import FACT as VALUE_SIZES_FACT
+from splitbrain.values.sizes import KIB, MIB
 
 DISK_DIVISOR = 6
 """A run writes at most the free disk space divided by this. A store may hold a value in its log, in
@@ -35,7 +36,14 @@ _MEASURE_COMMAND = 'grep MemAvailable: /proc/meminfo; df -Pk -- "$@"'
 
 
 def fit_values_to_hosts(experiment: Experiment, specs: Specs) -> Experiment:
-    """Return an experiment whose large values fit, even if all nodes share one machine."""
+    """Return an experiment whose large values fit, even if all nodes share one machine.
+
+    For example, each of 3 nodes sees 18 GB of free disk space and 12 GB of free memory. The room is
+    min(18 / 6, 12 / 12) = 1 GB. Each node may store every value, so the budget is at most 1/3 GB.
+
+    specs: the daemons of each node.
+    """
+    # These are the settings for the sizes of values; None if the run writes no large ones.
     values = experiment.values
     cluster = experiment.cluster
     if values is None or values.budget_bytes <= LEAST_BYTES or cluster.cluster_kind.is_simulated:
@@ -53,9 +61,12 @@ def fit_values_to_hosts(experiment: Experiment, specs: Specs) -> Experiment:
     room_per_node = _measure_least_room(cluster, specs, fills=values.fills) // len(specs)
     budget = min(values.budget_bytes, max(LEAST_BYTES, room_per_node))
     values = structs.replace(values, budget_bytes=budget)
-    facts = {**experiment.facts, FACT: json.decode(json.encode(values))}
+
+    # The facts have a copy of the settings as plain JSON, which must show the new budget too.
+    facts = {**experiment.facts, VALUE_SIZES_FACT: json.decode(json.encode(values))}
     if not values.fills:
         return replace(experiment, values=values, facts=facts)
+    # In a run that fills, the budget is also the amount that the load sets out to write.
     load = replace(experiment.load, fill_bytes=budget)
     return replace(experiment, values=values, facts={**facts, FILL_BYTES: budget}, load=load)
 
@@ -82,6 +93,8 @@ def measure_room_bytes(host: Host, data_dirs: Sequence[str]) -> int:
         answer = host.run(
             ["sh", "-c", _MEASURE_COMMAND, "sh", *(data_dirs or _USUAL_DIRS)], check=False
         )
+        # The output is "MemAvailable: N kB", the heading of df, and a line for each directory,
+        # whose fourth column is the free space.
         memory, _heading, *disks = (line.split() for line in answer.stdout.splitlines())
         disk_kib = min(int(columns[3]) for columns in disks)
         return KIB * min(disk_kib // DISK_DIVISOR, int(memory[1]) // MEMORY_DIVISOR)

@@ -4,8 +4,8 @@ Evidence is the history, the other records of the journal, and what was collecte
 Before its load, a run records which evidence it must leave (`ExpectedEvidence`).
 `core/missing_evidence.py` compares the two, so that a run which lost some of it is never valid.
 
-The module begins with the names of the facts that a run records. Then come the class `Evidence`,
-and the functions that build it from a journal.
+The module begins with the names of the facts that a run records. Then come the kinds of evidence,
+the class `Evidence` that holds them, and the functions that build it from a journal.
 """
 
 from __future__ import annotations
@@ -137,6 +137,80 @@ class Log:
     def pieces(self) -> Iterable[str]:
         """Return all that was collected, in pieces; only very long lines span several."""
         return (self.text,) if self.whole is None else self.whole
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExpectedLog:
+    """The log of a daemon, identified as in `Log`."""
+
+    node: str
+    daemon: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExpectedEvidence:
+    """The evidence that a run must leave, recorded before its load and compared at every check."""
+
+    nodes: tuple[str, ...] = ()
+    traces: tuple[str, ...] = ()
+    """The nodes that write a trace."""
+    logs: tuple[ExpectedLog, ...] = ()
+    dumps: bool = False
+    """Whether replicas can be dumped."""
+    checkers: tuple[str, ...] = ()
+    """The names of the run's checkers."""
+    faults: tuple[str, ...] = ()
+    """The ids of the planned faults."""
+    marks_exits: bool = False
+    """Whether only the harness restarts daemons, and says in their logs when they exit."""
+
+    def to_value(self) -> Value:
+        """Return the expectation as JSON."""
+        return require_value(msgspec.to_builtins(self))
+
+    @classmethod
+    def from_value(cls, value: Value) -> ExpectedEvidence:
+        """Read the expectation from JSON; fields of newer versions are ignored.
+
+        Raises: UsageError when the value is something else.
+        """
+        try:
+            return msgspec.convert(value, cls)
+        except msgspec.ValidationError as error:
+            raise UsageError(f"the expected evidence of the run cannot be read: {error}") from error
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Message:
+    """One message of a run, for diagrams.
+
+    boot_ns, wall_ns: the clocks of the sending node, as in its trace.
+    """
+
+    number: int
+    """The position of the message in the order of sending."""
+    sender: str
+    receiver: str
+    kind: str
+    """The system's name for it; "request" and "reply" between clients and nodes."""
+    sent_ns: int
+    arrived_ns: int | None
+    """None if it never arrived."""
+    fate: str
+    """Whether the message was delivered, possibly as a duplicate, or else why not."""
+    boot_ns: int | None = None
+    wall_ns: int | None = None
+
+    def to_value(self) -> Value:
+        value: Value = msgspec.to_builtins(self)
+        return value
+
+    @classmethod
+    def from_value(cls, value: Value) -> Message:
+        """Read a message from JSON. Raises: ValueError when it is something else."""
+        message: Any = msgspec.convert(value, type=cls)
+        assert isinstance(message, cls)
+        return message
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -332,77 +406,3 @@ def operation_from_records(
         end_ns=completion.time_ns if completion else None,
         error=completion.error if completion else None,
     )
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExpectedLog:
-    """The log of a daemon, identified as in `Log`."""
-
-    node: str
-    daemon: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExpectedEvidence:
-    """The evidence that a run must leave, recorded before its load and compared at every check."""
-
-    nodes: tuple[str, ...] = ()
-    traces: tuple[str, ...] = ()
-    """The nodes that write a trace."""
-    logs: tuple[ExpectedLog, ...] = ()
-    dumps: bool = False
-    """Whether replicas can be dumped."""
-    checkers: tuple[str, ...] = ()
-    """The names of the run's checkers."""
-    faults: tuple[str, ...] = ()
-    """The ids of the planned faults."""
-    marks_exits: bool = False
-    """Whether only the harness restarts daemons, and says in their logs when they exit."""
-
-    def to_value(self) -> Value:
-        """Return the expectation as JSON."""
-        return require_value(msgspec.to_builtins(self))
-
-    @classmethod
-    def from_value(cls, value: Value) -> ExpectedEvidence:
-        """Read the expectation from JSON; fields of newer versions are ignored.
-
-        Raises: UsageError when the value is something else.
-        """
-        try:
-            return msgspec.convert(value, cls)
-        except msgspec.ValidationError as error:
-            raise UsageError(f"the expected evidence of the run cannot be read: {error}") from error
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Message:
-    """One message of a run, for diagrams.
-
-    boot_ns, wall_ns: the clocks of the sending node, as in its trace.
-    """
-
-    number: int
-    """The position of the message in the order of sending."""
-    sender: str
-    receiver: str
-    kind: str
-    """The system's name for it; "request" and "reply" between clients and nodes."""
-    sent_ns: int
-    arrived_ns: int | None
-    """None if it never arrived."""
-    fate: str
-    """Whether the message was delivered, possibly as a duplicate, or else why not."""
-    boot_ns: int | None = None
-    wall_ns: int | None = None
-
-    def to_value(self) -> Value:
-        value: Value = msgspec.to_builtins(self)
-        return value
-
-    @classmethod
-    def from_value(cls, value: Value) -> Message:
-        """Read a message from JSON. Raises: ValueError when it is something else."""
-        message: Any = msgspec.convert(value, type=cls)
-        assert isinstance(message, cls)
-        return message

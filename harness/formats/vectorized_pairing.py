@@ -8,7 +8,9 @@ the invocations [0, 1] and the completions [2, _NO_EVENT]:
     1        8          invoke    write    5
     2        7          ok        read     5
 
-Indexing a column of events with either array gives a column with one row for each operation.
+Indexing a column of events with either array gives a column with one row for each operation. A
+column's `items` are either integers, with the mask `present` for those that are not null, or codes,
+which index its `dictionary` of distinct JSON texts.
 
 `Pairing` defines the result: it processes one event at a time, and reports errors. This module
 raises `_IrregularError` for every error and for rare forms, such as dequeues within a drain. The
@@ -76,7 +78,11 @@ _AT_ONCE = 1 << 13
 
 
 def pair_quickly(table: EventTable, path: Path, *, observe_failed_cas: bool) -> Paired | None:
-    """Return the result of `Pairing`; None if it would refuse the events, or if there are none."""
+    """Return the result of `Pairing`; None if it would refuse the events, or if there are none.
+
+    observe_failed_cas: whether a compare-and-set that failed without an error counts as having
+    found another value, rather than as refused.
+    """
     if not len(table):
         return None
     try:
@@ -114,10 +120,10 @@ class _Quick:
     """
 
     def __init__(self, table: EventTable, path: Path, observe_failed_cas: bool) -> None:
-        self._nemesis = table.nemesis_event_count
+        self._nemesis_event_count = table.nemesis_event_count
         self._events = table.pop_all()
         self._path = path
-        self._observe_refusals = observe_failed_cas
+        self._observe_failed_cas = observe_failed_cas
         self._f_names = [str(from_canonical(text)) for text in self._events.f.dictionary]
         self._invocation, self._completion = self._match_events()
         self._finished = self._completion != _NO_EVENT
@@ -129,6 +135,7 @@ class _Quick:
         values = self._build_values(outcome)
         events = self._events
         original_process = events.process[self._invocation]
+        # A file may reuse a process after an unknown outcome, but a history needs a new number.
         process, renumbered_count = renumber_after_unknown_outcomes(original_process, outcome)
 
         history = History(
@@ -141,7 +148,7 @@ class _Quick:
             version=_take_optional(events.version, self._completion),
             applied=applied,
             outcome=outcome,
-            invoke_index=self._invocation + 1,
+            invoke_index=self._invocation + 1,  # `Pairing` counts events from 1
             complete_index=np.where(self._finished, self._completion + 1, OPEN),
             start_ns=events.time_ns.items[self._invocation],
             end_ns=_take_optional(events.time_ns, self._completion),
@@ -152,7 +159,7 @@ class _Quick:
         used_codes = np.flatnonzero(np.bincount(self._f_codes))
         return Paired(
             history=history,
-            nemesis_event_count=self._nemesis,
+            nemesis_event_count=self._nemesis_event_count,
             renumbered_count=renumbered_count,
             aliases=tuple(
                 sorted({self._f_names[code] for code in used_codes.tolist()} & ALIASES.keys())
@@ -222,7 +229,7 @@ class _Quick:
         # "not applied" too.
         has_no_error = events.error.items[self._completion] < 0
         is_failed_cas = self._is_function("cas") & (outcome == FAIL_CODE) & has_no_error
-        if self._observe_refusals:
+        if self._observe_failed_cas:
             outcome[is_failed_cas] = OK_CODE
             applied[is_failed_cas] = False
         return outcome, applied, int(is_failed_cas.sum())
@@ -249,6 +256,9 @@ class _Quick:
         reports_argument = is_write_like & reports_value
         has_result = succeeded & ~is_write_like
 
+        # The file's reader may have stored the values in a compact type: only integers, integers
+        # and the results of polling a log, or pairs [key value]. Each has a fast path. Anything
+        # else is paired as Python objects.
         if isinstance(events.value, IntegerColumn):
             return self._pair_integers(key, events.value, reports_argument, has_result)
         if isinstance(events.value, PollColumn):
@@ -330,6 +340,7 @@ class _Quick:
         may_differ = np.fromiter(map(is_not, invoked, completed), np.bool_, len(completed))
         self._require_usual_completions(invoked, completed, may_differ)
         self._clear_read_arguments(invoked)
+        # A drain empties a queue. If it only reports that the queue is exhausted, it returned [].
         for row in np.flatnonzero(self._is_function(DRAIN)).tolist():
             completed[row] = normalize_drain_result(completed[row])
 
@@ -444,6 +455,8 @@ def _find_next_events(process: Integers) -> Integers:
     else:
         order = order_by((process,))
     sorted_process = process.take(order)
+
+    # In this order, each event is followed by the next one of its process, unless it is the last.
     following = np.empty(len(order), np.int64)
     following[order[:-1]] = order[1:]
     is_last_of_process = np.append(sorted_process[1:] != sorted_process[:-1], True)
@@ -532,7 +545,7 @@ def _fill_in_arguments(invoked: Objects, completed: Objects, rows: Integers) -> 
     """Fill the nulls of `invoked` from `completed`; return in how many other rows they differ."""
     changed = 0
     kinds = _collect_types(invoked[rows]) | _collect_types(completed[rows])
-    if kinds in ({int}, {str}):
+    if kinds in ({int}, {str}):  # `!=` is exact within these types, so skip equal rows at once
         rows = rows[invoked[rows] != completed[rows]]
     for row, argument, reported in zip(rows.tolist(), invoked[rows], completed[rows], strict=True):
         if reported is None or _is_same_value(argument, reported):

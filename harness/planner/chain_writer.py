@@ -92,7 +92,17 @@ LEARNING_S = 0.2
 
 @dataclass(slots=True, kw_only=True)
 class ChainWriter(StepWriter):
-    """Writes one chain. Its first leader gets a fault of `kind`."""
+    """Writes one chain. Its first leader gets a fault of `kind`.
+
+    It builds on these members of `StepWriter`:
+
+    - `inject_and_wait(kind, who, target, params)` adds a fault, and a wait until it takes hold. It
+      aims at `who`, such as `LEADER`, unless a `target` names the nodes.
+    - `begin_fault` adds a fault without that wait.
+    - `select_simplest_kinds(*effects)` returns one kind of fault for each effect that the run can
+      cause. So a loop over the result for one effect runs once or not at all.
+    - `times` says how long the system takes to fail over and to restart.
+    """
 
     _outages: deque[str] = field(default_factory=deque)
     """The faults that keep nodes away, the oldest first."""
@@ -174,10 +184,15 @@ class ChainWriter(StepWriter):
 
     def _await_next_leader(self, *, is_timed: bool) -> None:
         times = self.times
+        # With other faults active, the election may also have to wait for a node to restart.
         limit_s = times.failover_limit_s + (0 if is_timed else times.restart_s)
         self.steps.append(
             AwaitFailover(
-                self._outages[-1], limit_s, times.failover_s, is_silenced=True, is_timed=is_timed
+                fault=self._outages[-1],
+                within_s=limit_s,
+                usual_s=times.failover_s,
+                is_silenced=True,  # the old leader cannot take part
+                is_timed=is_timed,
             )
         )
         self._require_writes(times.failover_s + SOME_REQUESTS.most_s)
@@ -210,7 +225,10 @@ class ChainWriter(StepWriter):
         return outage
 
     def _bring_back(self, fault: str, within_s: float = 0.0) -> None:
-        """Heal the fault that keeps a node away. Its paused thread, if any, resumes later."""
+        """Heal the fault that keeps a node away. Its paused thread, if any, resumes later.
+
+        within_s: how long to wait for its daemons to be ready.
+        """
         self.steps.append(Heal(fault, within_s))
         if pause := self._paused_threads.pop(fault, None):
             self.steps.append(Sleep(LEARNING_S))
@@ -230,7 +248,7 @@ class ChainWriter(StepWriter):
             narrow: dict[str, Value] = {"shape": "rate", "rate_kbit": rate_kbit}
             is_narrow = kind.accepts(narrow) and self._happens(0.5)
             params = narrow if is_narrow else kind.draw_mild_parameters(self.next_rng())
-            if params and ALL in kind.victims:
+            if params and ALL in kind.victims:  # the kind can hit all nodes at once
                 self._slow_network_faults.append(self.inject_and_wait(kind, ALL, params=params))
 
     # What the absent nodes may miss.

@@ -2,6 +2,10 @@
 
 A trait is a property of a run: its workload, the effect of one of its faults, or that it has a
 single node. If all runs with some failure share a trait, most later runs go without that trait.
+
+For example, 4 runs have lost a write, and all 4 had the workload `register` and a power cut. The
+hunt has made 40 runs with that workload, but only 6 with a power cut, so the power cut explains the
+failure best. It is avoided, since 4 of 6 is more than `FREQUENT`.
 """
 
 from __future__ import annotations
@@ -26,18 +30,23 @@ class Repeats:
     """Finds what the runs with a failure have in common: a workload, an effect, a single node."""
 
     needed: frozenset[str] = frozenset()
-    """The effects that accepted findings need: these are avoided without a repeat."""
+    """The effects that accepted findings need. They are avoided even before any run has failed."""
     share: float = USUAL_WEIGHTS.avoided_share
-    """The probability that a run avoids such a trait."""
+    """The probability that a run goes without a trait that is to be avoided."""
     _runs_by_trait: Counter[str] = field(default_factory=Counter)
     _common_traits: dict[Hashable, set[str]] = field(default_factory=dict)
+    """For each failure, the traits that all runs with it have had."""
     _suspected_effects: dict[Hashable, set[str]] = field(default_factory=dict)
+    """For each failure, the effects to avoid without waiting for it to repeat."""
     _runs_by_failure: Counter[Hashable] = field(default_factory=Counter)
 
     def learn(
         self, result: TrialResult, hunt_kinds: Sequence[FaultKind], *, is_reduced_to_one_node: bool
     ) -> None:
-        """Record what this run's failures may depend on, so that later runs can avoid them."""
+        """Record what this run's failures may depend on, so that later runs can avoid them.
+
+        hunt_kinds: all kinds of fault of the hunt. Only those that took hold in this run count.
+        """
         kinds = [kind for kind in hunt_kinds if kind.name in result.faults]
         traits = {result.plan.workload, *(kind.effect for kind in kinds)}
         if is_reduced_to_one_node:
@@ -46,14 +55,21 @@ class Repeats:
         # Failures that the same known finding explains count as one, under that finding's name.
         failures = [result.findings.get(failure, failure) for failure in result.failures]
         self.add(traits, dict.fromkeys(failures))
-        # Later runs avoid the effects behind the likeliest trigger of each failure at once, but
-        # only those that can leave damage. Most scenarios need crashes and partitions, so one
-        # suspicion is not enough to give those up.
-        dispensable = {kind.effect for kind in kinds if kind.may_damage}
+        self._suspect_damaging_faults(result, kinds)
+
+    def _suspect_damaging_faults(self, result: TrialResult, kinds: Sequence[FaultKind]) -> None:
+        """Suspect the likeliest cause of each failure, if it can leave damage after healing.
+
+        Most scenarios need crashes and partitions, so one suspicion is not enough to give those up.
+        """
+        damaging_effects = {kind.effect for kind in kinds if kind.may_damage}
+        # An incident is a group of anomalies of the run that seem to have one cause.
         for incident in result.incidents:
-            suspects = list_effect_labels(list_effects_with_trigger(incident.triggers[0]))
-            failure = incident.symptoms[0].failure
-            self.suspect(result.findings.get(failure, failure), dispensable.intersection(suspects))
+            likeliest_trigger = incident.triggers[0]
+            suspects = list_effect_labels(list_effects_with_trigger(likeliest_trigger))
+            worst_failure = incident.symptoms[0].failure
+            failure = result.findings.get(worst_failure, worst_failure)
+            self.suspect(failure, damaging_effects.intersection(suspects))
 
     def add(self, traits: set[str], failures: Iterable[Hashable]) -> None:
         """Record the traits and the failures of a run."""
@@ -74,10 +90,11 @@ class Repeats:
         traits = {*self.needed}
         for failure, common in self._common_traits.items():
             if common and self._runs_by_failure[failure] > 1:
-                # The rarest trait that all of its runs share explains it best.
+                # The rarest common trait explains the failure best. Shuffling breaks ties.
                 rarest = min(rng.shuffled(sorted(common)), key=self._runs_by_trait.__getitem__)
                 if self._runs_by_failure[failure] >= FREQUENT * self._runs_by_trait[rarest]:
                     traits.add(rarest)
         for failure, effects in self._suspected_effects.items():
+            # An effect stays suspected only while every run with the failure has had it.
             traits |= effects & self._common_traits.get(failure, effects)
         return {trait for trait in traits if rng.child(trait).uniform(0, 1) < self.share}

@@ -1,7 +1,8 @@
 """Draws the scenarios of a run, and adds them to its plan with the nemeses that they need.
 
-This module gathers the inputs for `scenario_chooser.py`. `kinds` are the kinds of fault that the
-run may use, and `tries` counts what the hunt has tried so far.
+`draw_faults` decides what one run of a hunt may do: which kinds of fault, which of the user's own
+scenarios, and how it may end. It then lets `choose_scenarios` pick enough scenarios for the load.
+`with_scenarios` puts them into the plan.
 """
 
 from __future__ import annotations
@@ -40,9 +41,19 @@ def draw_faults(
     scenario_s: float,
     knows_files: bool,
 ) -> ChosenScenarios:
-    """Return the scenarios of a run. scenario_s: how long one takes on average."""
+    """Return the scenarios of a run.
+
+    outline: what the planner has already assigned to the run. Its `profile` describes the sort of
+        run, such as one with chains of failovers, in which one leader fails after another.
+    kinds: the kinds of fault that the run may use.
+    tries: how often the hunt has tried each kind and situation.
+    times: how long the system takes to fail over and to restart.
+    scenario_s: how long a scenario takes on average.
+    knows_files: whether an earlier run has found the daemons' data directories.
+    """
     rng = Keyed.of(plan.seed, "planner")
-    # The user's scenarios are written for the usual nodes.
+    # The user's scenarios are written for the nodes that the user configured (`hunt.usual`), so a
+    # run with another number of nodes gets none of them.
     user_scenarios: Sequence[Scenario] = ()
     if plan.node_count == hunt.usual.plan.node_count:
         user_scenarios = own_scenarios.draw_scenarios(
@@ -58,6 +69,7 @@ def draw_faults(
     weights = replace(hunt.weights, last_crash_share=1) if outline.profile.fills else hunt.weights
     run = RunContext(
         kinds=rationed_kinds,
+        # A scenario is playable if it needs no fault beyond `kinds`.
         user_scenarios=own_scenarios.index_playable_scenarios(user_scenarios, kinds),
         times=times,
         profile=outline.profile,
@@ -66,7 +78,9 @@ def draw_faults(
         # A workload's first run does not end with a power cut, since data lost by it would hide
         # the run's other failures.
         may_end_with_power_cut=not outline.is_first_of_workload,
+        # If set, this kind takes each node down in turn, to learn whether one of them leads.
         survey_kind=outline.survey_kind,
+        # These roles promise to serve without one of their nodes.
         tolerant_roles=hunt.list_tolerant_roles(),
         load_s=plan.time_limit_s,
         has_peers=hunt.has_peers,
@@ -100,6 +114,8 @@ def _collect_cluster_options(hunt: HuntSettings, kinds: Sequence[FaultKind]) -> 
     options: dict[str, Value] = {}
     for kind in kinds:
         options |= hunt.cluster_kind.options_for(kind.name)
+        # A nemesis of any name that cuts the power needs the same disks as `power`: ones that lose
+        # unsynced data.
         if kind.effect == POWER_CUT:
             options |= hunt.cluster_kind.options_for("power")
     return options

@@ -9,6 +9,13 @@ most histories.
     RaggedColumn         lists of integers                   large list of int64
     TransactionColumn    lists of reads and writes           large list of structs
     CodedColumn          indexes into distinct JSON texts    dictionary of strings
+
+In a column, `items` has the numbers, and `present` is false for null rows. A `CodedColumn` has the
+index -1 for null instead. For example:
+
+    5, null, 7      IntegerColumn    items [5, 0, 7], present [True, False, True]
+    [1, 2], [3]     RaggedColumn     items [1, 2, 3], offsets [0, 2, 3], present [True, True]
+    "a", null, "a"  CodedColumn      items [0, -1, 0], dictionary ('"a"',)
 """
 
 from __future__ import annotations
@@ -49,6 +56,7 @@ def to_arrow(history: History) -> pa.Table:
     outcomes = CodedColumn(
         history.outcome.astype(np.int32), tuple(canonical(item.value) for item in OUTCOMES)
     )
+    # An operation that never completed has the index `OPEN`, which becomes null.
     complete = IntegerColumn(history.complete_index, history.complete_index != OPEN)
     arrays: dict[str, Any] = {
         "process": _array(history.process),
@@ -136,8 +144,12 @@ def _encode_values(column: Column) -> Any:  # noqa: ANN401
 
 
 def _encode_transactions(column: TransactionColumn) -> Any:  # noqa: ANN401
-    """Return lists of structs with the fields f, key, and the value in `listed` or `scalar`."""
-    column = column.compact()
+    """Return lists of structs with the fields f, key, and the value in `listed` or `scalar`.
+
+    Each struct is one micro-operation. ["r", "x", [1]] has its value in `listed`, because that is a
+    list, and ["w", "y", 2] has it in `scalar`. The other field is null.
+    """
+    column = column.compact()  # drops the micro-operations that no row uses
     parts = {"key": column.key, "scalar": column.scalar, "listed": column.listed}
     arrays = {name: _encode_values(part) for name, part in parts.items()}
     fields = [_field(name, part, arrays[name]) for name, part in parts.items()]
@@ -185,6 +197,7 @@ def from_arrow(table: pa.Table, source: str) -> History:
     try:
         history.validate()
     except MalformedHistoryError as error:
+        # Replace the location at the start of the message by one that names the table.
         message = str(error).partition(": ")[2]
         raise MalformedHistoryError(message, path=source, operation=error.operation) from error
     return history
@@ -323,6 +336,7 @@ class _Reader:
         return RaggedColumn(offsets, numbers(items).astype(np.int64, copy=False), present)
 
     def _read_transactions(self, name: str) -> TransactionColumn:
+        """Undo `_encode_transactions`, by reading all micro-operations as a table of their own."""
         column = self._get_array(name)
         present = present_in(column)
         offsets, micro = _flatten_lists(column, present)
@@ -330,6 +344,7 @@ class _Reader:
         reader = _Reader(inner, self._source)
         listed = reader.values("listed")
         if isinstance(listed, RaggedColumn):
+            # These lists take most of a history's memory.
             listed = replace(listed, items=narrow_to_int32(listed.items))
         return TransactionColumn(
             begin=offsets[:-1],
@@ -421,6 +436,7 @@ def _is_text(kind: pa.DataType) -> bool:
 def numbers(array: Any, missing: int = 0) -> NDArray[np.integer[Any]]:  # noqa: ANN401 - of Arrow
     """Return an array of integers, with `missing` in place of null."""
     kind = np.dtype(array.type.to_pandas_dtype())
+    # An Arrow array may be a slice of a larger buffer.
     own_part = slice(array.offset, array.offset + len(array))
     items: NDArray[np.integer[Any]] = np.frombuffer(_memory(array), kind)[own_part]
     return np.where(present_in(array), items, kind.type(missing)) if array.null_count else items

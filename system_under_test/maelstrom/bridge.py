@@ -115,7 +115,18 @@ class Link:
 
 
 class Bridge:
-    """Serves a node from one start until its end. settings: see `Maelstrom.daemons`."""
+    """Serves a node from one start until its end.
+
+    The settings are:
+
+        id                          this node's id in Maelstrom's messages
+        hosts, addresses            by id, each node's name in the harness, and its address
+        argv, data                  the node's command and working directory
+        trace                       the file that records the messages
+        pace                        the factor for timeouts
+        latency_ms, latency_dist    the mean and the distribution of the simulated latency
+        log_net_send, log_net_recv  whether to log the messages in that direction
+    """
 
     def __init__(self, settings: dict[str, Any]) -> None:
         self._settings = settings
@@ -311,12 +322,14 @@ class Bridge:
             await asyncio.wait_for(self._is_ready.wait(), 2 * self._settings["pace"])
 
     def _from_peer(self, message: Message) -> None:
+        """Handle a message from another bridge, which is for this node or one of its clients."""
         if message["dest"] == self._id:
             self._receive_when_due(message)
         else:
             self._route_to_client(message)
 
     def _from_service(self, message: Message) -> None:
+        """Send on the reply of a service, which the controller has computed."""
         message["id"] = next(self._message_ids)
         if message["dest"] not in self._host_by_node_id:
             self._route_to_client(message)

@@ -87,18 +87,23 @@ class FinalPhase:
     """The final phase of one run. Create it right after the load, and call `perform` once."""
 
     settler: Settler
+    """Waits for the system to settle. It also provides the run's `experiment`, its clock
+    (`timing`), and `control`, which says whether the run was stopped."""
     workers: Workers
+    """The clients, which perform the operations."""
     load: Load
     healed_s: float
+    """When the faults were healed."""
     evidence: Callable[[], Evidence]
     """Returns what the journal has so far."""
     enter_phase: Callable[..., None]
     """Begins a phase of the journal."""
     record: Callable[[FinalRecord], None]
-    """Stores the fields that are set."""
+    """Stores facts about this phase for the checkers. Each call adds the fields that are set."""
     before_writes: Callable[[], None]
     """Called once before the first retry, which may overwrite a difference between replicas."""
     replicas: ReplicaReader
+    """Shows whether replicas still advance, for a system that does not report its settling."""
 
     def __post_init__(self) -> None:
         experiment = self.settler.experiment
@@ -110,7 +115,10 @@ class FinalPhase:
         self._round_limit_s = max(FINAL_LIMIT_S, self.load.time_limit_s * FINAL_SHARE)
 
         self._reader = Reader(experiment, self.load, self.workers, self._run_generator)
+        """Performs the reads. It `has_lost_key` if all nodes have said in the last round that a
+        written key does not exist."""
         self._prober = Prober(experiment, self.load, self.workers, self._run_generator)
+        """Chooses and performs the retries."""
         self._service_deadline = Deadline(self.healed_s, self._bound_s)
         """Until when operations that fail are repeated."""
         self._backlog = Progress(patience_s=self._bound_s, advanced_s=self.healed_s)
@@ -311,6 +319,7 @@ class FinalPhase:
     def _finish(self) -> bool:
         """Complete the evidence; return whether the system is fit for another run."""
         self._end_sweep()
+        # If the phase had to end while missing data was still arriving, tell the checkers so.
         was_wait_cut_off = self._situation.must_end and self._situation.data is Data.LATE
         if was_wait_cut_off and self._backlog.has_changed:
             self.record(FinalRecord(draining=STILL_CHANGING))
@@ -318,6 +327,7 @@ class FinalPhase:
         if self._reader.has_unread_writes and not self.settler.control.stopped:
             self._read_back()
 
+        # Likewise, tell them how many written keys the reads had no time for.
         if self._was_read_cut_short and not self._must_end():
             unread, written = count_unread_keys(self._build_service())
             if unread:
@@ -379,6 +389,7 @@ class FinalPhase:
             self._situation,
             has_pending_reads=any(item.is_pending for item in failed_reads),
             are_reads_complete=all(item.is_excused for item in failed_reads),
+            # Further attempts are pointless in either case.
             is_decided=has_failed or self._service_deadline.is_exhausted,
             has_node_returned=self._postpones_writes and not checklist.awaits_node,
         )
@@ -388,6 +399,7 @@ class FinalPhase:
 
         In general it may, until one recovery bound after the system's last sign of work.
         """
+        # Data that `needs_bound` may take the whole recovery bound even in a settled system.
         was_due_when_settled = self._reports_settling and not missing.needs_bound
         if was_due_when_settled and not self._has_begun_retries:
             # The system has had its time to settle. Now only a broken connection may hide data, so
@@ -500,6 +512,8 @@ class FinalPhase:
         self.record(FinalRecord(last_retries_ns=now_ns()))
         with self.workers.collecting_written_keys() as written_keys:
             self._prober.perform(self._probes, now_ns, self._round_limit_s)
+        # The retries of these kinds were built so that a healthy system accepts them. The others
+        # resume the load, whose requests may rightly be refused.
         self.record(FinalRecord(sure_retries=tuple(sorted(self._prober.direct_kinds))))
         self._reader.note_writes(written_keys)
 

@@ -96,7 +96,7 @@ class Account:
 
     @cached_property
     def meanings(self) -> Meanings:
-        """What the operations mean."""
+        """For each name of an operation, whether it reads or writes, and which keys it touches."""
         return Meanings.of(self.evidence.facts)
 
     @cached_property
@@ -116,7 +116,7 @@ class Account:
 
     def when(self, event: Event) -> str:
         """Return the time of an event, such as "3.342 s", or "3.120 to 3.342 s" if in doubt."""
-        if event.kind is EventKind.REMARK:
+        if event.kind is EventKind.REMARK:  # a comment on the story, which has no time
             return ""
         if event.shown_ns is not None:
             return self.seconds(event.shown_ns)
@@ -229,6 +229,7 @@ class Account:
         return [(log, list(log_lines(log, time))) for log in self.evidence.logs or ()]
 
     def _date_logs(self, logs: Sequence[tuple[Log, Sequence[LogLine]]]) -> Logs:
+        """Pair each line with an event whose time is on the run's clock, instead of the node's."""
         time = NodeTime(self.evidence)
         counts = Counter(log.node for log, _ in logs)
         lines_by_name: dict[str, list[tuple[LogLine, Event | None]]] = {}
@@ -267,7 +268,11 @@ class Account:
         A daemon may give up minutes after the system has stopped serving. The faults at the
         beginning of that standstill are likelier causes than those that came during it.
         """
-        from_ns, until_ns = self._recorded_period(narrowed) or period_of(narrowed, self.meanings)
+        # Begin with the period of the proof itself. Only an outage, in which the system stopped
+        # working, is extended to the beginning of the standstill.
+        from_ns, until_ns = self._find_period_of_records(narrowed) or period_of(
+            narrowed, self.meanings
+        )
         history = self.evidence.history
         if narrowed.name not in OUTAGES or not history:
             return from_ns, until_ns
@@ -275,8 +280,10 @@ class Account:
         standstill_ns = find_standstill_ns(history, from_ns)
         return from_ns if standstill_ns is None else standstill_ns, until_ns
 
-    def _recorded_period(self, anomaly: Anomaly) -> Span | None:
+    def _find_period_of_records(self, anomaly: Anomaly) -> Span | None:
         """Return the period of a proof that consists only of trace records."""
+        # `anomaly.evidence` is the part of the proof that is not operations. It is not the evidence
+        # of the whole run, which is `self.evidence`.
         if anomaly.operations or not 0 < len(anomaly.evidence) <= RECORDS_READ:
             return None
         spans = [*filter(None, map(self.records.span_of, anomaly.evidence))]
@@ -311,7 +318,7 @@ class Account:
         """Return how the value of an anomaly disappeared; None if it is no loss, or not known."""
         if not is_loss(anomaly) or (written := self._written) is None:
             return None
-        rows = disappearance(written, anomaly)
+        rows = disappearance(written, anomaly)  # one row of the history for each field of `Loss`
         history = self.evidence.history  # not `written.history`, whose operations are renamed
         return None if rows is None else Loss(*(history[row] for row in rows))
 

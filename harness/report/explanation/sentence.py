@@ -1,10 +1,14 @@
 """The sentence with which a report says what went wrong.
 
 A checker's explanation is a whole proof, which for losses and stale reads takes many lines. These
-get a short sentence, since the story and the picture show the rest. Others keep their explanation.
+get a short sentence, since the report also lists and draws the events. For example:
 
-If `knows_servers` is true, clients have reported which node answered. Otherwise `Operation.node` is
-only the node assigned to the client, so sentences must not claim that this node answered.
+    n2 returned 88 for key 3, 18 ms after n1 had acknowledged writing 89
+
+Other anomalies keep their explanation.
+
+If the evidence `knows_servers`, clients have reported which node answered. Otherwise an operation
+has only the node assigned to the client, so sentences must not claim that this node answered.
 """
 
 from __future__ import annotations
@@ -25,6 +29,7 @@ from splitbrain.values.result_text import result_text
 
 def sentence(account: Account, anomaly: Anomaly) -> str:
     """Return what went wrong, without a full stop. It quotes the system, and needs escaping."""
+    # A value that nobody seems to have written may come from a write that the system refused.
     if refused := find_refused_write(account.evidence.history, anomaly):
         clue = f"{operation_name(refused)} had that value, but was reported as not applied"
         return f"{anomaly.explanation}; {clue}"
@@ -58,12 +63,23 @@ def _describe_flip(anomaly: Anomaly) -> str | None:
     return f"reads{key} returned {results}, which no order of the writes explains"
 
 
+def _find_decisive_operations(account: Account, anomaly: Anomaly) -> list[Operation]:
+    """Return the proof's last acknowledged change that a read misses, and the first such read.
+
+    If these two alone prove nothing, a read that did see the change comes between them. The list is
+    empty if no read is shown to miss a change.
+    """
+    return [step.operation for step in missed_change(anomaly.operations, account.meanings)]
+
+
 def _describe_missed_write(account: Account, anomaly: Anomaly) -> str | None:
     """Describe a stale read or lost write; None unless one write and one read show it."""
+    # `anomaly.evidence` is proof other than operations, such as the replicas' dumps. A loss with
+    # such proof keeps its explanation, and so does any anomaly with very many operations.
     is_lost = anomaly.name == "lost-write" and not anomaly.evidence
     if not (is_lost or anomaly.name == "stale-read") or len(anomaly.operations) > LENGTH_LIMIT:
         return None
-    decisive = [step.operation for step in missed_change(anomaly.operations, account.meanings)]
+    decisive = _find_decisive_operations(account, anomaly)
     if [operation.f for operation in decisive] != ["write", "read"]:
         return None
     write, read = decisive
@@ -81,7 +97,7 @@ def _describe_lost_element(account: Account, anomaly: Anomaly) -> str | None:
     """Describe an added element that a later read lacks; None for other anomalies."""
     if anomaly.name != "lost-element" or len(anomaly.operations) != 2:
         return None
-    decisive = [step.operation for step in missed_change(anomaly.operations, account.meanings)]
+    decisive = _find_decisive_operations(account, anomaly)
     if not decisive or decisive[0].f not in ("add", "broadcast"):
         return None
     add = decisive[0]
@@ -97,13 +113,14 @@ def _describe_gap(account: Account, change: Operation, read: Operation) -> str:
     gap_ns = read.start_ns - (change.end_ns or read.start_ns)
     after = f"{duration_text(gap_ns)} after" if gap_ns > 0 else "after"
     if account.evidence.knows_servers and change.node:
-        doing = f"{change.f.removesuffix('e')}ing"
+        doing = f"{change.f.removesuffix('e')}ing"  # such as "writing" or "adding"
         return f"{after} {account.label(change.node)} had acknowledged {doing} {value}"
     return f"{after} the {change.f} of {value} had been acknowledged"
 
 
 def _describe_causal_violation(account: Account, anomaly: Anomaly) -> str | None:
     """Describe a read that missed a write on which it depends; None for other anomalies."""
+    # The chain has the reads and writes of a causal anomaly, in the order of their invocation.
     chain = CausalChain.of(anomaly)
     if chain is None or chain.missed is None:
         return None

@@ -32,8 +32,9 @@ from splitbrain.report.pictures.picture import Cell, Picture, Tone, mark_cell, n
 from splitbrain.report.pictures.raft_state import EVENTS, RaftRecord, RaftState, replay_trace
 
 LOG_WIDTH = 38
-"""The cells that the entries of a row may take, so that the row fits into 80 columns."""
+"""The characters that the entries of a row may take, so that the row fits into 80 columns."""
 _REMOVES_ENTRIES = ("truncate", "boot", "install")
+"""The events that may shorten a log: a truncation, a restart, and installing a snapshot."""
 _LEGEND = {"[": "[ ] committed", "s": "s in a snapshot", "*": "* new members", "'": "' differs"}
 
 
@@ -42,7 +43,10 @@ class _Log(NamedTuple):
 
     label: str
     state: RaftState
+    """The result of replaying the node's trace. `entries` is the log by index. `last`, `committed`
+    and `snapshot` are the indexes at which the log, its committed part and its snapshot end."""
     is_of_proof: bool
+    """Whether the proof is about this node. Such rows are marked, and choose columns first."""
     remark: str = ""
 
 
@@ -61,12 +65,15 @@ def logs_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Picture 
             time_ns, record = last_proof_by_node[node]
             remark = f"at {account.moment(time_ns)}" if time_ns < end_ns else ""
             logs += _logs_at_record(traces[node], record, remark)
+        # Leave a node out if it is not known which of its records came before `end_ns`, as during a
+        # clock fault.
         elif account.records.can_date(node, end_ns):
             logs.append(_log_at_time(account, traces[node], end_ns))
 
     records = [msgspec.convert(record, RaftRecord) for _, record in proof]
     columns = _choose_columns(logs, [_get_named_index(record) for record in reversed(records)])
     picture = _draw_logs(logs, columns, f"Raft logs at {account.moment(end_ns)}", glyphs)
+    # These events concern the state machine, which the entries alone do not show.
     if any(record.event in ("apply", "snapshot", "install") for record in records):
         return replace(picture, notes=[_describe_progress(log) for log in logs if log.is_of_proof])
     return picture
@@ -79,6 +86,7 @@ def _list_dated_proof(
     proof: list[tuple[int, Record]] = []
     for record in anomaly.evidence[:RECORDS_READ]:
         if isinstance(record, dict) and event_of(record) in EVENTS and "seq" in record:
+            # The span is the earliest and the latest time at which it can have been written.
             span = account.records.span_of(record)
             if span is not None and record["node"] in traces:
                 proof.append((span.latest_ns, record))
@@ -86,7 +94,11 @@ def _list_dated_proof(
 
 
 def _get_named_index(record: RaftRecord) -> int:
-    """Return the index that a record is about, or 0. Its field depends on the event."""
+    """Return the index that a record is about, or 0. Its field depends on the event.
+
+    A "truncate" has `dropped_from`, an "append" has `first`, and a "boot" has `last_index`. Fields
+    that an event lacks are 0.
+    """
     return record.index or record.dropped_from or record.first or record.last_index
 
 
@@ -128,6 +140,7 @@ def read_logs_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pic
 
 
 def _raft_traces(account: Account) -> dict[str, Trace]:
+    """Return, by node, the traces from which a log can be rebuilt: complete ones with appends."""
     return {
         node: trace
         for node, trace in (account.evidence.traces or {}).items()
@@ -145,7 +158,10 @@ def _describe_progress(log: _Log) -> str:
 
 
 def _logs_at_record(trace: Trace, record: Record, remark: str) -> list[_Log]:
+    """Return the row after a record, preceded by the row before it if it may remove entries."""
+
     def is_record(other: Record) -> bool:
+        # A record is identified by the node's boot and its sequence number.
         return (other.get("boot"), other.get("seq")) == (record.get("boot"), record["seq"])
 
     after = replay_trace(trace, is_record, inclusive=True)
@@ -159,6 +175,8 @@ def _logs_at_record(trace: Trace, record: Record, remark: str) -> list[_Log]:
 
 
 def _log_at_time(account: Account, trace: Trace, time_ns: int) -> _Log:
+    """Return a node's row, replayed up to the first record that is certainly after `time_ns`."""
+
     def is_later(record: Record) -> bool:
         span = account.records.span_at(trace.node, record)
         return span is not None and span.earliest_ns > time_ns
@@ -192,7 +210,7 @@ def _choose_columns(logs: Sequence[_Log], proof_indexes: Sequence[int]) -> Seque
     """Return the indexes to show, in order, with None where some are left out."""
     end = max(max(log.state.last, log.state.committed) for log in logs)
 
-    # A column must hold an index, or a term in brackets. A gap takes 2 cells.
+    # A column must hold an index, or a term in brackets. A gap takes 2 characters.
     width = 2 + max(len(str(end)), *(len(str(log.state.term)) + 1 for log in logs))
     chosen = set[int]()
     for index in _rank_indexes(logs, proof_indexes):
@@ -203,6 +221,7 @@ def _choose_columns(logs: Sequence[_Log], proof_indexes: Sequence[int]) -> Seque
 
 
 def _with_gaps(indexes: set[int]) -> Iterator[int | None]:
+    """Yield the indexes in order, with None for each gap: 20, 21, None, 97."""
     for position, index in enumerate(sorted(indexes)):
         if position and index - 1 not in indexes:
             yield None

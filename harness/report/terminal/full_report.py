@@ -1,4 +1,13 @@
-"""The report of `--verbose`: every anomaly, checker, fault and figure of a run, and its logs."""
+"""The report of `--verbose`: every anomaly, checker, fault and figure of a run, and its logs.
+
+From top to bottom, it has:
+
+1. the run's verdict, and the reasons for it;
+2. for each anomaly a *card*, with its name, explanation and drawings, and the events around it;
+3. a card for each minimal history, which has only the operations that an anomaly needs;
+4. tables of the checkers, a test's steps, the faults, their impact on clients, and figures;
+5. the warnings, the verdict again, and commands to run next.
+"""
 
 from __future__ import annotations
 
@@ -36,23 +45,20 @@ def full_report(
     commands: Mapping[str, str],
     remarks: Sequence[str] = (),
 ) -> Iterator[RenderableType]:
-    """Yield the blocks of the report. subject: the anomaly that comes first, with the logs."""
+    """Yield the blocks of the report.
+
+    scene: its `account` says what happened in the run, and its `glyphs` escape and shorten texts
+        for this terminal.
+    subject: the anomaly that comes first.
+    commands: the command lines at the end, by their labels.
+    remarks: further lines below the verdict at the top.
+    """
     yield Group(
-        *_head(result, scene), *(Paragraph(scene.glyphs.text(remark)) for remark in remarks)
+        *_draw_head(result, scene), *(Paragraph(scene.glyphs.text(remark)) for remark in remarks)
     )
-    anomalies = sorted(found_anomalies(result.verdicts), key=lambda pair: pair[1] is not subject)
-    for position, (checker, anomaly) in enumerate(anomalies):
-        yield anomaly_card(anomaly, checker, scene, needed_faults(result, anomaly))
-        if steps := steps_block(anomaly, scene):
-            yield steps
-        if position == 0:
-            yield from clue_blocks(anomaly, scene)
-            if logs := logs_block(anomaly, scene):
-                yield logs
-        elif command := scene.look_inside(anomaly):
-            yield Text(f"  {command}")
+    yield from _draw_anomalies(result, scene, subject)
     yield from (minimal_card(minimal, scene) for minimal in result.minimal)
-    yield from _tables(result, scene)
+    yield from _draw_tables(result, scene)
     if warnings := all_warnings(result, scene.glyphs):
         yield Group(*(Paragraph(line, "yellow", 0) for line in warnings))
     verdict = Text(result.status.upper(), f"bold {STATUS_STYLES[result.status]}")
@@ -61,7 +67,7 @@ def full_report(
     yield Text("\n").join([verdict, *command_lines(commands)])
 
 
-def _head(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
+def _draw_head(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
     glyphs = scene.glyphs
     label = glyphs.text(result.label, headline.LABEL_LIMIT)
     names = "" if result.plan is None else f"  {headline.names_text(result.plan, glyphs)}"
@@ -74,23 +80,46 @@ def _head(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
     yield from (Paragraph(text, "dim") for text in headline.about(result, glyphs))
 
 
-def _tables(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
+def _draw_anomalies(
+    result: RunResult, scene: Scene, subject: Anomaly | None
+) -> Iterator[RenderableType]:
+    """Yield the blocks of each anomaly. Only the first gets excerpts of the logs."""
+    # Each pair is a checker and its anomaly. False sorts first, which puts `subject` at the top.
+    anomalies = sorted(found_anomalies(result.verdicts), key=lambda pair: pair[1] is not subject)
+    for position, (checker, anomaly) in enumerate(anomalies):
+        yield anomaly_card(anomaly, checker, scene, needed_faults(result, anomaly))
+        if steps := steps_block(anomaly, scene):
+            yield steps
+        if position == 0:
+            # Clues are unusual log lines, and what faults did to files.
+            yield from clue_blocks(anomaly, scene)
+            if logs := logs_block(anomaly, scene):
+                yield logs
+        elif command := scene.look_inside(anomaly):
+            # In an emulated run, this command opens a shell on a node just before the anomaly.
+            yield Text(f"  {command}")
+
+
+def _draw_tables(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
     glyphs = scene.glyphs
     if result.verdicts:
+        # The head of the report has already given the reasons for an unknown verdict.
         shown = result.status is Status.UNKNOWN
-        yield _section("checkers", "", checker_table(result.verdicts, glyphs, reasons_shown=shown))
+        yield _draw_section(
+            "checkers", "", checker_table(result.verdicts, glyphs, reasons_shown=shown)
+        )
     if scene.account.script_steps:
-        yield _section("steps", "", draw_step_table(scene.account, glyphs))
+        yield _draw_section("steps", "", draw_step_table(scene.account, glyphs))
     if scene.faults:
         body = Group(fault_table(scene.account, glyphs), *draw_fault_reasons(scene.faults, glyphs))
-        yield _section("faults", fault_summary(scene.faults, glyphs), body)
+        yield _draw_section("faults", fault_summary(scene.faults, glyphs), body)
     if scene.account.impacts:
         caption = describe_impact_table(scene.account.impacts)
-        yield _section("impact", caption, draw_impact_table(scene.account, glyphs))
+        yield _draw_section("impact", caption, draw_impact_table(scene.account, glyphs))
     for figures in FIGURE_TABLES:
         if (table := draw_figure_table(figures, result.verdicts, glyphs)) is not None:
-            yield _section(figures.name, figures.about, table)
+            yield _draw_section(figures.name, figures.about, table)
 
 
-def _section(name: str, summary: str, body: RenderableType) -> RenderableType:
+def _draw_section(name: str, summary: str, body: RenderableType) -> RenderableType:
     return Group(Indented(Text.assemble((name, "bold"), "  ", (summary, "dim")), 0), Indented(body))
