@@ -1,7 +1,7 @@
 """Check registers whose observed values were set once: exact, and one pass over all keys.
 
-Gibbons & Korach, "Testing Shared Memories", 1997. By locality (Herlihy & Wing 1990), keys with
-separate windows of time are checked together.
+Gibbons & Korach, "Testing Shared Memories", 1997. Keys are independent (Herlihy & Wing 1990). Times
+are shifted so that each key has a *window* that no other overlaps, and all are checked together.
 
 A *cluster* is the operation that set a value together with the operations that saw that value. They
 must be adjacent in any linearization. A successful compare-and-set *takes* the value that it
@@ -18,14 +18,17 @@ began after write(1) had ended, and ended before the read began, it must come bo
 that chain, so the key is not linearizable.
 
 Keys with values that were seen and set several times, with appends or with invalid arguments are
-left to other methods, and so are some with refusals (see `cas_refusals.py`).
+left to other methods, and so are some with *refusals*: compare-and-sets that did not match (see
+`cas_refusals.py`).
 
-A *row* is the index of an operation in the history. `RowsByKind` has the rows by kind: *swaps* are
-compare-and-sets that may have been applied, and *refusals* those that did not match. Each cluster
-has a `first_end` and a `last_start` among its operations. Its `taken` is the cluster whose value it
-replaced by compare-and-set: `NO_CLUSTER` if nobody set that value, and the cluster itself if it
-took none. Times are shifted so that each key has a *window* of its own, which no other key
-overlaps.
+`Clusters` consists of arrays. For write(1), cas(1, 2) and a read of 2, in rows 0 to 2 of a history:
+
+    cluster  value    row of its setter  taken
+    0        1        0                  0      a cluster that took no value refers to itself
+    1        2        1                  0      this would be `NO_CLUSTER` if nobody had set 1
+    2        initial  -                  2
+
+Each cluster also has its `key`, and the `first_end` and `last_start` among its operations.
 """
 
 from __future__ import annotations
@@ -99,6 +102,7 @@ class ClusterResults:
     """A history with the result for each of its keys, by the number of the key."""
 
     parts: RowsByKind
+    """The rows of reads, writes and compare-and-sets, and the `key` of each row."""
     clusters: Clusters
     chains: Chains
     lone: Integers
@@ -113,9 +117,13 @@ class ClusterResults:
         """
         parts = self.parts
         clusters = self.clusters
-        is_pending_without_change = (parts.swap_old == parts.swap_new) & parts.is_unknown[
-            parts.swaps
-        ]
+
+        # `swaps` are the compare-and-sets that may have been applied. One like cas(1, 1) sets no
+        # value, and so has no cluster of its own.
+        keeps_value = parts.swap_old == parts.swap_new
+        is_pending_without_change = keeps_value & parts.is_unknown[parts.swaps]
+
+        # A cluster is relevant unless its setter has an unknown outcome and nobody saw its value.
         # The slice leaves out the clusters of initial values, which come last and have no row.
         is_unseen = ~clusters.is_relevant[: len(clusters.row)]
         return np.concatenate([clusters.row[is_unseen], parts.swaps[is_pending_without_change]])
@@ -175,7 +183,7 @@ def judge_by_clusters(history: History, model: Model, initial: Value) -> Cluster
         undecided = find_undecided_refusals(parts, clusters, windows)
         judgement[parts.key[parts.refusals[undecided]]] = Judgement.REFUSALS_UNDECIDED
     judgement[judged.find_violated_keys()] = Judgement.ILLEGAL
-    judgement[clusters.ambiguous_keys] = Judgement.NOT_APPLICABLE
+    judgement[clusters.ambiguous_keys] = Judgement.NOT_APPLICABLE  # a seen value was set twice
     judgement[parts.key[parts.unsupported_rows]] = Judgement.NOT_APPLICABLE
     return judged
 
@@ -185,10 +193,14 @@ def _find_violations(clusters: Clusters, cas_chains: Chains, lone: Integers) -> 
     taken = clusters.taken
     takers = np.flatnonzero(taken != np.arange(len(clusters.key)))
     has_setter = taken[takers] != NO_CLUSTER
+
+    # `observer` has the rows that saw a value without changing it. For each, `observed` is that
+    # value's cluster, and `premature` says whether the observer ended before the setter began.
     saw_unwritten = (clusters.observed == NO_CLUSTER) | clusters.premature
     unwritten_rows = np.concatenate(
         [clusters.observer[saw_unwritten], clusters.row[takers[~has_setter]]]
     )
+
     times_taken = np.bincount(taken[takers[has_setter]])
     block_first_end, block_last_start = _measure_blocks(clusters, cas_chains, lone)
     return Violations(

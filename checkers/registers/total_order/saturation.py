@@ -5,9 +5,12 @@ precedes a read of w1, it precedes w1; and if w2 follows w1, it follows all read
 are applied until nothing new follows. A cycle proves that there is no order; the absence of one
 does not prove that there is (Zennou and others, "Gradual consistency checking", CAV 2019).
 
-An *entry* is the index of an operation in `Accesses`, and the *source* of a read is the entry
-that wrote its value. A *chain* is a component of the vector clocks, usually a session. A read
-*missed* a write of its key that precedes the read, but does not precede its source yet.
+For example, session A writes 1 and then reads 2, and session B writes 2 and then reads 1. In A,
+write(1) precedes a read of 2, so the first rule puts it before write(2). In B, the same rule puts
+write(2) before write(1). That is a cycle, so the history is not sequentially consistent.
+
+`Accesses` holds the operations in parallel arrays, and an *entry* is an index into them. The
+*source* of a read is the entry that wrote its value, or negative for the initial value.
 """
 
 from __future__ import annotations
@@ -32,7 +35,12 @@ edges that further rounds would find."""
 
 
 class Saturation:
-    """Extends causal order by the edges that follow from it. past: the order so far."""
+    """Extends causal order by the edges that follow from it.
+
+    past: the order so far. Causal order puts each operation after the earlier ones of its session,
+    and each read after its source. `past.clocks` are its vector clocks, which tell whether one
+    entry precedes another, and which entries are in or after a cycle (`cyclic`).
+    """
 
     def __init__(self, past: Past) -> None:
         self._accesses = past.accesses
@@ -40,9 +48,9 @@ class Saturation:
         self._derived = DerivedEdges(past.accesses)
 
     def run(self) -> bool:
-        """Return whether no contradiction was found.
+        """Replace `past` with the extended order, and return whether that has no cycle.
 
-        Raises: ClocksTooLarge.
+        Raises: ClocksTooLarge if the vector clocks do not fit into memory.
         """
         for _ in range(_MAX_ROUNDS):
             if len(self.past.clocks.cyclic):
@@ -58,6 +66,7 @@ class Saturation:
         clocks = self.past.clocks
 
         # First rule: a write that precedes a read also precedes the read's source.
+        # `missed` has the pairs of a read and a write of its key that still lack this edge.
         missed = find_missed_writes(accesses, clocks, np.flatnonzero(accesses.reads))
         source = accesses.source[missed.read]
         # A read of an initial value has no source. The second rule orders it before the writes of
@@ -82,15 +91,22 @@ class Saturation:
 
         Call this only after `run` has found a contradiction.
         """
-        # A derived edge costs 2, more than any other, since it needs the most explanation.
+        # Look for a cycle that is easy to explain: an edge within a session costs 0, one from a
+        # source to its read 1, and a derived edge 2.
         edges = self.past.build_graph((self._derived.before, self._derived.after, 2))
         components = find_cyclic_components(edges, approximate_order(self._accesses))
         cycle = shortest_cycle(components[0])
+
+        # Add the entries on the paths from which the cycle's derived edges were inferred.
         steps = zip(cycle, [*cycle[1:], cycle[0]], strict=True)
         return self._add_sources({*cycle, *self._derived.collect_proof(steps)})
 
     def _add_sources(self, entries: set[int]) -> Integers:
-        """Add the writers of values read, and a read of each write with an unknown outcome."""
+        """Add the writers of values read, and a read of each write with an unknown outcome.
+
+        The proof must stand alone: a read needs the write that it returned, and only a read shows
+        that a write with an unknown outcome took effect.
+        """
         accesses = self._accesses
         pending = list(entries)
         while pending:
@@ -108,8 +124,9 @@ class Saturation:
 def _order_reads_before_overwrites(accesses: Accesses, clocks: Clocks) -> tuple[Integers, Integers]:
     """Return pairs (read, write) in which the write follows the source, but not yet the read.
 
-    In each chain, only the last read of a value and the last value before a write are used. The
-    other pairs follow by transitivity.
+    The clocks divide the entries into ordered *chains*, usually one for each session. In each
+    chain, only the last read of a value and the last value before a write are used. The other pairs
+    follow by transitivity.
     """
     last_reads, values_read = _find_last_reads(accesses, clocks)
     all_reads = []

@@ -1,5 +1,8 @@
 """Build a total order of all operations by simulation, with backtracking.
 
+A history is sequentially consistent if its operations fit into one order that keeps the order of
+each session, and in which each read returns the latest write of its key.
+
 The operations are executed one after the other, each session in its own order: reads as soon as
 possible, and writes in the order that real time suggests. Each value is written only once, so it
 may be overwritten only after all its reads are done.
@@ -13,7 +16,6 @@ first, write(2) waits for the read of 1, which waits for write(2). So write(1) i
 made to wait for write(2).
 
 An *entry* is the number of an operation, and a *value* is identified by the entry that wrote it.
-A write is *visible* once it has completed, or a read has returned its value, whichever is earlier.
 The search is not exhaustive, so an order may exist even if none is found.
 """
 
@@ -74,7 +76,11 @@ class _Groups:
 
 
 def simulate_total_order(past: Past) -> Integers | None:
-    """Return the position of each entry in a total order; None if none was found."""
+    """Return the position of each entry in a total order; None if none was found.
+
+    past: the operations (`accesses`), and what is already known of their order: that within each
+    session (`program`), and further `edges`, such as from a write to each read of its value.
+    """
     order = _Schedule(past).run()
     if order is None:
         return None
@@ -112,7 +118,9 @@ class _Schedule:
         new_number = _invert_permutation(self._original_entries)
 
         self._begin = spans.begin[self._original_entries]
+        """When each entry was invoked."""
         self._visible = spans.visible[self._original_entries]
+        """When each write became *visible*: the first end among it and the reads of its value."""
         self._is_write: list[bool] = accesses.writes[self._original_entries].tolist()
         self._key: list[int] = accesses.key[self._original_entries].tolist()
 
@@ -123,7 +131,7 @@ class _Schedule:
 
     def _index_predecessors(self, past: Past, new_number: Integers) -> None:
         """Store the fixed constraints: the order of each session, and the other causal edges."""
-        previous = past.program.previous
+        previous = past.program.previous  # each entry's predecessor in its session, or -1
         with_previous = np.flatnonzero(previous >= 0)
         edge_targets, edge_sources = past.edges
         earlier = new_number[np.concatenate([previous[with_previous], edge_sources])]
@@ -139,6 +147,7 @@ class _Schedule:
         """
         accesses = past.accesses
         initial_value = self._count + accesses.key
+        # The `source` of a read is the entry that wrote its value, or negative if none did.
         value_read = np.where(accesses.source >= 0, new_number[accesses.source], initial_value)
         value_read = np.where(accesses.reads, value_read, _NONE)[self._original_entries]
         self._value_read: list[int] = value_read.tolist()
@@ -150,6 +159,7 @@ class _Schedule:
         self._pending_reads: list[int] = read_counts.tolist()
 
     def _index_sessions(self, past: Past, new_number: Integers) -> None:
+        """Store the entries of each session in their order, for `_find_blocker`."""
         program = past.program
         self._entries_by_session = _Groups.of(
             program.session[program.order], new_number[program.order], program.session_count
@@ -228,6 +238,7 @@ class _Schedule:
                 for waiting in self._waiting_writes.pop(value):
                     heapq.heappush(self._ready_writes, waiting)
 
+        # Unblock the successors. The slice is `self._successors[entry]` without the cost of a call.
         pending = self._pending_predecessors
         starts = self._successors.starts
         following = self._successors.items[starts[entry] : starts[entry + 1]]
