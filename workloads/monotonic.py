@@ -1,4 +1,7 @@
-"""Counters that only increase, read by all workers for the whole run."""
+"""Counters that only increase, read by all workers for the whole run.
+
+Nothing decrements them, so a client that sees 4 after 5 was seen has found an anomaly.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +29,8 @@ class MonotonicParameters(msgspec.Struct, frozen=True, kw_only=True):
     """Number of counters."""
     increments: Positive = 1
     reads: Positive = 1
+    # With "realtime", a value is compared with those of all operations that ended before its own
+    # began. With "session", only one session's values are compared, so replicas may lag.
     order: Literal["realtime", "session"] = "realtime"
     """See the checker."""
 
@@ -37,9 +42,9 @@ class MonotonicCounters(KeyedWorkload[MonotonicParameters]):
     vocabulary = COUNTER.without({"decrement"})
     parameters = MonotonicParameters
     checker = "splitbrain.checkers.data_types.monotonic:Monotonic"
-    checker_parameters = ("order",)
-    level_parameter = "order"
-    drawable_parameters = {"keys": (1, 20), "reads": (5,)}
+    checker_parameters = ("order",)  # passed on to the checker
+    level_parameter = "order"  # selects the level of consistency
+    drawable_parameters = {"keys": (1, 20), "reads": (5,)}  # other values that hunts may try
 
     def operations(self, load: Load, parameters: MonotonicParameters, rng: Keyed) -> Generator:
         growth_rng = rng.child("growth")
@@ -52,7 +57,9 @@ class MonotonicCounters(KeyedWorkload[MonotonicParameters]):
             f = "increment" if draw < parameters.increments else "read"
             return Invocation(f, f"counter/{operation_rng.integer(parameters.keys, 1)}")
 
+        # `Numbered` calls the function with 1, 2, 3 and so on.
         return at_rate(Numbered(make_operation), load, rng)
 
     def make_final_checker(self, load: Load) -> Checker | None:
+        # The main checker misses increments that were lost before anybody saw them.
         return make_final_state_checker("counter")

@@ -75,6 +75,7 @@ def shrink(
     below the store, or the name of a hunt's finding.
     """
     path, plan = open_run(store, run, trust=trust, cluster="embedded" if try_embedded else None)
+
     from splitbrain.cli.shrink_progress import shrink_with_progress  # noqa: PLC0415
     from splitbrain.findings.by_name import resolve_finding_argument  # noqa: PLC0415
     from splitbrain.report.terminal.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
@@ -87,13 +88,17 @@ def shrink(
     from splitbrain.verdicts.check import show_path  # noqa: PLC0415
 
     if try_embedded:
-        require_hosts(path)
-    stored = show_path(path)
+        require_hosts(path)  # fail now, not after the search, if the system cannot run on hosts
+    stored = show_path(path)  # loads the run's result
+
+    # Choose the symptom that a smaller run must still show: the one that `--anomaly` names, or that
+    # of the finding that RUN names. Without either, `symptom_to_shrink` picks the default.
     symptom = None
     if anomaly is not None:
         symptom = named_symptom(stored, anomaly, checker)
     elif checker is None and (finding := resolve_finding_argument(store, run)):
         symptom = finding.symptom_in(stored)
+
     try:
         shrunk = shrink_with_progress(
             console(stderr=as_json),
@@ -106,12 +111,12 @@ def shrink(
         )
     except KeyboardInterrupt:
         return say("interrupted before anything smaller was found", UNKNOWN)
-    embedded_run_count = 0 if shrunk.interrupted else try_embedded
-    failed_on_hosts = (
-        failures_on_hosts(shrunk, store=store, count=embedded_run_count)
-        if embedded_run_count
-        else ()
-    )
+
+    # For each run of `--try-embedded`, whether it showed the same failure.
+    failed_on_hosts: tuple[bool, ...] = ()
+    if try_embedded and not shrunk.interrupted:
+        failed_on_hosts = failures_on_hosts(shrunk, store=store, count=try_embedded)
+
     with ignoring_closed_pipe():
         if as_json:
             click.echo(json.dumps(shrunk_as_json(shrunk, failed_on_hosts)))
@@ -125,7 +130,9 @@ def open_run(
 ) -> tuple[Path, Plan | None]:
     """Find a stored run, make sure that it is trusted, and return its path and plan.
 
-    This also enters the network of `cluster`, by default the run's own.
+    Trust matters because a plan can name code to run. This also enters the network from which the
+    nodes of `cluster` are reachable, by default those of the run's own cluster. For embedded hosts,
+    that may restart the whole command as root of a user namespace.
     """
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
     from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415
@@ -151,4 +158,5 @@ def usable_clusters(plan: Plan | None, workers: int | None) -> int | None:
     if plan is None:
         return workers
     has_commands = plan.workload == "commands"
-    return usable_workers(kind_of(plan.cluster), workers, None, prefers_one=has_commands)[0]
+    count, _ = usable_workers(kind_of(plan.cluster), workers, dask=None, prefers_one=has_commands)
+    return count

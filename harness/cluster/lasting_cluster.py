@@ -7,7 +7,8 @@ healed, daemons ended, their data removed, and replaced files put back.
 
 The order of calls is `up`, a run, `end_run`, `renew`, the next run, and so on, and finally `down`.
 Hosts that are shared like this are *kept*. The *reservation* locks a host against other
-controllers. *Mounted* files are paths of this machine that are copied to the hosts.
+controllers. A helper process keeps renewing each host's *lease*. If that runs out, the host assumes
+that the controller is gone, and its watchdog heals all faults.
 """
 
 from __future__ import annotations
@@ -54,6 +55,7 @@ class LastingHost(SshHost):
         return super().converse(argv, line, timeout_s=timeout_s * self.pace)
 
     def put(self, data: bytes, path: str, *, mode: int = 0o644) -> None:
+        """Write a file. If it must be restored in the end, let the agent record it first."""
         is_recorded = self.records_files and not path.startswith(OWN_FOLDERS)
         if self.reuses_files:
             # If the agent refuses, fall back to the plain `put` below, which reports the reason.
@@ -87,7 +89,8 @@ class _Kept:
     packages: set[str] = field(default_factory=set)
     """The packages that are known to be installed."""
     copies: dict[str, Value] = field(default_factory=dict)
-    """For each node that has the mounted files, the fingerprint of its copy."""
+    """For each node that has the *mounted* files, the fingerprint of its copy. These are files of
+    this machine that the hosts need at the same paths."""
     originals: str = ""
     """The fingerprint of those files on this machine."""
     mark: str | None = None
@@ -96,7 +99,13 @@ class _Kept:
 
 
 class LastingCluster(SshCluster[R]):
-    """A cluster whose hosts outlive runs. A subclass's `up` must end by calling `_provide`."""
+    """A cluster whose hosts outlive runs.
+
+    A subclass's `up` must call `_forget_earlier_runs`, and end by calling `_provide`.
+
+    The base class records what the system needs on each host: `_packages`, `_memory_mb`, and the
+    paths of the mounted files, `_mounts`. Requests to the agent call those paths "trees".
+    """
 
     _real_clock: bool
     """Whether faults skew the machines' own clocks."""
@@ -104,6 +113,7 @@ class LastingCluster(SshCluster[R]):
     """Names this process in the hosts' reservation; None if a lock on this machine holds them."""
     _kept: _Kept
     _step = ""
+    """What `up` is waiting for, in a few words for the user."""
 
     def current_step(self) -> str:
         return self._step
@@ -112,6 +122,10 @@ class LastingCluster(SshCluster[R]):
         self._step = step
 
     def can_stand_in_for(self, other: SshCluster[Any]) -> bool:
+        """Return whether these hosts can serve a run that was prepared for another cluster.
+
+        They cannot if that run needs more memory, or the mounted files have changed since `up`.
+        """
         if not super().can_stand_in_for(other) or other._memory_mb > self._memory_mb:  # noqa: SLF001
             return False
         return not self.is_up or self._kept.originals == fingerprint(self._mounts)
@@ -124,7 +138,7 @@ class LastingCluster(SshCluster[R]):
         """Clear the hosts, however the run has ended. If that fails, `down` reports the reason."""
         del is_clean
         for host in self._get_hosts().values():
-            host.resume()
+            host.resume()  # accept commands again, in case the run was interrupted
         try:
             self._clear()
         except HarnessError as error:
@@ -133,16 +147,20 @@ class LastingCluster(SshCluster[R]):
         return True
 
     def renew(self) -> None:
-        lease = self._require_running().lease
-        if lease is None or lease.poll() is not None:
+        """Prepare the kept hosts for the next run. Raises: HarnessError if they are unusable."""
+        lease_process = self._require_running().lease
+        if lease_process is None or lease_process.poll() is not None:
             raise SetupError("the process that renews the leases has ended")
         # Without a mark, the hosts were not cleared after the last run: its daemons were left
         # running for reuse, but do not suit this run.
         if self._kept.mark is None:
             self._clear()
+
+        # Each agent checks that it still has the mark.
         mark = self._kept.mark
         self._kept.mark = None
         on_nodes(self._get_hosts(), lambda node: ask(self.host(node), "resume-use", {"mark": mark}))
+
         self._renew_facets()
         on_nodes(self._get_hosts(), self._begin_run)
         self._provide()

@@ -1,5 +1,15 @@
 """Forward former modules and names to where they are now.
 
+Code that was written for an earlier release keeps working, and gets a warning. For example,
+`splitbrain.checkers.bank` no longer exists. When it is imported, `ModuleFinder` makes up an empty
+module, which looks up each attribute in `splitbrain.checkers.transactions.bank`.
+
+Three tables say what went where:
+
+    MODULES  a former module -> the modules that have its names now
+    MOVED    a module or package that moved with all that it holds -> its new name
+    NAMES    a module -> each name that it has lost -> "module:name" of the replacement
+
 Every program imports this module, so it does without `importlib.abc`, which is slow to import.
 """
 
@@ -37,6 +47,7 @@ def former_argument(former: str, now: str) -> Callable[[F], F]:
 
 def install() -> None:
     """Make former modules and names importable; calling it again changes nothing."""
+    # A module that still exists forwards its lost names itself, and finds them in `RENAMED`.
     RENAMED.update(NAMES)
     if not any(isinstance(finder, ModuleFinder) for finder in sys.meta_path):
         sys.meta_path.append(ModuleFinder())
@@ -54,6 +65,7 @@ class ModuleFinder:
         targets = MODULES.get(fullname) or _find_moved_module(fullname)
         if not targets:
             return None
+        # As a package, the made-up module lets Python go on to import its former submodules.
         return ModuleSpec(fullname, _FormerModule(targets), is_package=True)  # type: ignore[arg-type]
 
 
@@ -69,13 +81,13 @@ def _find_moved_module(former: str) -> tuple[str, ...]:
 
 
 class _FormerModule:
-    """Fills a former module with a `__getattr__` that looks into the modules of today."""
+    """The loader of a former module, which gives it a `__getattr__` that searches `targets`."""
 
     def __init__(self, targets: Sequence[str]) -> None:
         self._targets = targets
 
     def create_module(self, spec: ModuleSpec) -> None:
-        return None
+        return None  # Python then creates an ordinary empty module
 
     def exec_module(self, module: ModuleType) -> None:
         former = module.__name__
@@ -83,14 +95,16 @@ class _FormerModule:
         renamed = NAMES.get(former, {})
 
         def forward(name: str) -> object:
-            if name == "__all__":
+            if name == "__all__":  # for `from former import *`
                 return [*renamed, *_public_names(targets)]
             if name in renamed:
                 return load(renamed[name])
-            for target in () if name.startswith("__") else targets:
-                new_module = importlib.import_module(target)
-                if hasattr(new_module, name):
-                    return getattr(new_module, name)
+            # Attributes such as `__file__` describe a module itself, and are not forwarded.
+            if not name.startswith("__"):
+                for target in targets:
+                    new_module = importlib.import_module(target)
+                    if hasattr(new_module, name):
+                        return getattr(new_module, name)
             raise AttributeError(f"module {former!r} has no attribute {name!r}")
 
         warn_once(former, " and ".join(targets))

@@ -16,10 +16,16 @@ from __future__ import annotations
 import re
 from typing import NoReturn
 
+# Below, `++` and `*+` are possessive: they repeat like `+` and `*`, but never backtrack.
 _STRING = r'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)'
+"""Matches a string with its escapes. One that is never closed extends to the end of the text."""
 _BLANK = re.compile(r"(?:[\s,]++|;[^\n]*+)*+")
+"""Matches what separates forms: whitespace, commas, and comments from `;` to the end of a line."""
 _PREFIX = re.compile(
-    r"\#(?:_|\^|'|=|(?=[\"{(])|(?!\#):{0,2}[A-Za-z][^\s,;\"\\()\[\]{}]*+)|\^|['`@]|~@?"
+    r"\#(?:_|\^|'|="  # one of #_ #^ #' #=
+    r"|(?=[\"{(])"  # the # of a regular expression #"a", a set #{1} or a function #(f)
+    r"|(?!\#):{0,2}[A-Za-z][^\s,;\"\\()\[\]{}]*+)"  # a tag such as #object, or a namespace #:db
+    r"|\^|['`@]|~@?"  # one of ^ ' ` @ ~ ~@
 )
 """Matches the prefix of a form: a tag, or a reader macro of Clojure."""
 
@@ -27,16 +33,20 @@ _TWO_FORM_PREFIXES = ("#_", "^", "#^")
 """Prefixes after which the value is the second form: `#_ ignored value`, `^metadata value`."""
 
 _SCALAR = re.compile(rf'{_STRING}|\\.[^\s,;"()\[\]{{}}]*+|[^\s,;"()\[\]{{}}]++', re.DOTALL)
+"""Matches a string, a character (written with a backslash), or a word such as 12, nil or :read."""
 _BRACKETS = re.compile(rf"{_STRING}|\#<|\\.|;[^\n]*+|[\[({{]|[\])}}]", re.DOTALL)
 """Matches a bracket, or a token whose brackets must not be counted, such as the string "a]"."""
 _OBJECT = "#<"
 """Before 1.7 Clojure printed objects as `#<Atom clojure.lang.Atom@1f: {}>`."""
 
 _OBJECT_END = re.compile(r">(?=[\s,\])}]|\Z)")
+"""Matches the `>` that closes such an object: one before a blank, a closing bracket or the end."""
 
 
 def split_map_fields(text: str) -> list[tuple[str, str]]:
     """Return the keys and values of a map as written. text: from `{` to `}`.
+
+    For example, "{:f :cas, :value [1 2]}" gives [(":f", ":cas"), (":value", "[1 2]")].
 
     Raises: ValueError if a key has no value, or a form has no end.
     """

@@ -1,4 +1,14 @@
-"""The names of event fields, in JSON and in table columns, with common alternatives."""
+"""Recognizes the fields in history files of other tools, whatever those tools call them.
+
+An *event* is the invocation or the completion of an operation. Files come in two forms:
+
+- JSON objects. `normalize_field_names` turns {"client": 3, "op": "read", "type": "ok", "result": 7}
+  into {"process": 3, "f": "read", "type": "ok", "value": 7}.
+- Tables, such as CSV. `find_known_columns` turns the heading "Client, Op, Begin (ms), End (ms)"
+  into the positions {"process": 0, "f": 1, "start_ms": 2, "end_ms": 3}.
+
+Such renaming is a guess, so `ReaderState` collects what was renamed or ignored, to tell the user.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +45,7 @@ TIME_UNITS = {name + unit: ns for name in ("time", "t") for unit, ns in NS_PER_U
 """Names for the field `time` that contain its unit, with the factor to nanoseconds."""
 
 TIMES = ("start", "end", "time")
+"""The columns that hold times, whose names may end with a unit."""
 
 # Words in the name of a time that only describe its clock, as in `start_wall_ms`. They are dropped.
 _CLOCKS = (
@@ -82,6 +93,7 @@ LOGGER_FIELDS = (
 """Fields that loggers add, which do not describe the operation."""
 
 _UNREMARKABLE = STANDARD_FIELDS | {*LOGGER_FIELDS, *TIME_UNITS}
+"""The fields that are never reported as ignored."""
 
 _WORD_BOUNDARY = re.compile(r"[\s_()\[\]-]+|(?<=[a-z])(?=[A-Z])")
 
@@ -190,6 +202,8 @@ class ReaderState:
         if self.key_aliases:
             yield f"{' and '.join(sorted(self.key_aliases))} read as the key of an operation"
         yield from sorted(self.remarks)
+        # Two names are in the set only so that their values can be recovered: Jepsen's mark of a
+        # final read, and the value with which a write completed. The user need not explain them.
         if ignored_names := sorted(self.ignored_names - {FINAL_READ_FIELD, COMPLETED_VALUE_FIELD}):
             yield Assumption(
                 Topic.IGNORED_FIELDS,
@@ -201,7 +215,10 @@ class ReaderState:
 def normalize_field_names(
     raw_fields: Mapping[str, Value], reader_state: ReaderState
 ) -> dict[str, Value]:
-    """Return an event's fields under their usual names, with its time in nanoseconds."""
+    """Return an event's fields under their usual names, with its time in nanoseconds.
+
+    An alias is renamed only if the usual field has no value, and no other alias competes with it.
+    """
     if raw_fields.keys() <= STANDARD_FIELDS:
         return dict(raw_fields)
     fields = dict(raw_fields)

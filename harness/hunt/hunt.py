@@ -21,15 +21,6 @@ Any of these attributes ends a hunt before its time:
     mistake        The user's own code or set-up is wrong, and would fail in every run.
     interrupted    The user has pressed Ctrl-C.
     unfit_service  The system was already running (`--attach`), and has not recovered from a run.
-
-Further terms:
-
-- An *incident* is the anomalies of one run that seem to have one cause.
-- A finding's `example` is the failure that is chosen for shrinking. Its `path` is None if its run
-  was simulated, and so not stored.
-- A *behaviour* is an event together with the faults that were active, and a *goal* is a condition
-  that some run should reach. `coverage` counts both.
-- An outage is *open* if its run could not judge it, for example on an overloaded machine.
 """
 
 from __future__ import annotations
@@ -117,13 +108,20 @@ class Chooser(Protocol):
 
 @dataclass(kw_only=True)
 class Hunt(Search):
-    """A search with plans that vary, whose failures are shrunk."""
+    """A search with plans that vary, whose failures are shrunk.
+
+    The base class has the `store`, the number of `runs` and their `counts` by verdict, the time
+    `elapsed_s`, and `say`, which shows a line to the user at once.
+    """
 
     # Settings.
     chooser: Chooser
     first_seed: int
     coverage: Coverage = field(default_factory=Coverage)
+    """Counts the *behaviours* that runs have shown, each an event together with the faults that
+    were active, and the *goals*, which are conditions that some run should reach."""
     limit_s: float | None = None
+    """The time limit. Without one, the hunt goes on until no new behaviours are expected."""
     fail_fast: bool = False
     shrinks: bool = True
     stores_unshrunk: bool = False
@@ -133,6 +131,7 @@ class Hunt(Search):
     known: Sequence[EarlierFinding] = ()
     """The findings of earlier hunts that `--known` retests."""
     accepted: Sequence[KnownFinding] = ()
+    """The findings that the user has accepted, which do not fail the hunt."""
     wants_faults: bool = False
     """Whether the result is unknown unless some fault takes hold. It becomes true as soon as the
     plan of a counted run has a nemesis."""
@@ -152,6 +151,7 @@ class Hunt(Search):
     unsettled: dict[UnknownReason, list[int]] = field(default_factory=dict)
     """The seeds of runs without a failure in which the system settled late or not at all."""
     rechecked: list[Rechecked] = field(default_factory=list)
+    """The result of retesting each finding in `known`."""
     branched: int = 0
     """The number of runs that saved or continued from a *branch*, a snapshot of an emulated
     machine."""
@@ -167,6 +167,7 @@ class Hunt(Search):
 
     # Working state.
     _open_outages: OpenOutages = field(default_factory=OpenOutages)
+    """The outages that their runs could not judge, for example on an overloaded machine."""
     _started_s: float = field(default_factory=time.monotonic)
     _warnings: RunWarnings = field(default_factory=RunWarnings)
     _run_errors: RunErrors = field(default_factory=RunErrors)
@@ -185,10 +186,12 @@ class Hunt(Search):
 
     @cached_property
     def experiments(self) -> Experiments:
+        """The extra runs that shrink findings, to show which faults each one needs."""
         return Experiments(self)
 
     @property
     def plan_for_summary(self) -> Plan:
+        """A plan that is never run. It determines where in the store the summary is written."""
         return replace(self.chooser.choose_plan(self.first_seed), workload="hunt", scenarios=())
 
     @property
@@ -319,9 +322,12 @@ class Hunt(Search):
     def add_stored_run(
         self, path: Path, plan: Plan | None = None
     ) -> Sequence[tuple[Incident, Finding]]:
-        """Count a failing run of an experiment, and return the finding of each of its incidents."""
+        """Count a failing run of an experiment, and return the finding of each of its incidents.
+
+        An *incident* is the anomalies of one run that seem to have one cause.
+        """
         self.counts[Status.INVALID] += 1
-        run = show_path(path)
+        run = show_path(path)  # loads the stored result
         added = []
         plan = plan or run.plan
         assert plan is not None
@@ -483,7 +489,7 @@ class Hunt(Search):
 
     def _report(self, finding: Finding, runner: Runner) -> None:
         """Announce a new finding and store its plan. In the simulator, start to shrink it."""
-        example = finding.example
+        example = finding.example  # the failure that is chosen for shrinking
         line = f"{example.symptom} ({example.plan.workload}, seed {example.plan.seed})"
         if finding.known_as:
             line += f"; {'accepted' if finding.is_accepted else 'known'}: {finding.known_as}"
@@ -492,7 +498,7 @@ class Hunt(Search):
         finding.why_not_shrunk = self._find_reason_not_to_shrink(finding)
         remember_finding(finding, self.store)  # at once, in case this program is killed
 
-        is_simulated = example.path is None
+        is_simulated = example.path is None  # simulated runs are not stored
         if not is_simulated:
             return  # `finish` shrinks it
         if finding.why_not_shrunk is None:
@@ -505,7 +511,7 @@ class Hunt(Search):
             return "interrupted"
         if finding.known_as is not None:
             return f"the finding {finding.known_as} explains it"
-        if finding.is_harness_error and finding.example.path is not None:
+        if finding.is_harness_error and finding.example.path is not None:  # not simulated
             return "the harness itself failed"
         return None if self.shrinks else NO_SHRINK
 

@@ -86,8 +86,16 @@ class Supervision:
     def limits(self, spec: MemberSpec, least_s: float = 0.0) -> TimeLimits:
         """Return the time limits for a call of a member.
 
+        spec: what the plug-in's base class declares about the method, such as its `duration`.
         least_s: the time that the system has declared it may need. A user who lowers the timeout
         below `USUAL_S` wants quick failures, so that timeout overrides both `least_s` and `LONG_S`.
+
+        For an ordinary method, at a pace of 1:
+
+            timeout_s  least_s  may be idle for  may take in total
+            None       0        60 s             1800 s
+            None       300      300 s            1800 s
+            10         300      10 s             10 s
         """
         pace = max(1.0, self.pace())
         timeout_s = self.timeout_s or USUAL_S
@@ -100,6 +108,7 @@ class Supervision:
                 idle_s *= AFTER_A_HANG_SHARE
 
         def grace_s() -> float | None:
+            """Return how much longer the call may take, or None while nothing cuts it short."""
             if spec.undoes_faults:
                 return HEAL_GRACE_S * pace if self.is_interrupted() else None
             return STOP_GRACE_S * pace if self.is_stopped() else None
@@ -160,7 +169,12 @@ def is_users(plugin: object) -> bool:
 def guard(
     role: str, plugin: object, member: Member, function: Callable[..., T]
 ) -> Callable[..., T]:
-    """Return a user's method wrapped in time limits and checks, or a built-in one unchanged."""
+    """Return a user's method wrapped in time limits and checks, or a built-in one unchanged.
+
+    role: the kind of plug-in, such as "system".
+    member: the method as the base class declares it: its `name`, its result's `type`, and a `spec`.
+    function: the plug-in's own version of that method.
+    """
     if not is_users(plugin):
         return function
     call = _Call(f"{type(plugin).__name__}.{member.name}", function, member, role)
@@ -185,7 +199,7 @@ def _declare_method(result: object, spec: MemberSpec | None = None) -> Member:
 
     result: the type that the code must return; `object` allows anything.
     """
-    return Member("", result, spec or MemberSpec(), ())
+    return Member(name="", type=result, spec=spec or MemberSpec(), parameters=())
 
 
 def call_plugin(
@@ -210,7 +224,8 @@ def call_plugin(
     method = _declare_method(
         object, MemberSpec(duration=duration, may_raise=may_compute or step is not None)
     )
-    result: T = _Call(what, None, method, "", step, give_up).make(act)
+    call = _Call(what, function=None, method=method, role="", step=step, give_up=give_up)
+    result: T = call.make(act)
     return result
 
 
@@ -278,6 +293,7 @@ class _Call:
     def _mark_as_source(self, error: Exception) -> None:
         """Note this call in an exception, for `as_plugin_error` in case nobody handles it."""
         is_users_method = self.function is not None
+        # An error has a location only if it came through a line of users' code.
         if is_users_method or error_location(error) is not None:
             vars(error).setdefault(_SOURCE_CALL_ATTRIBUTE, self)
 
@@ -294,6 +310,7 @@ class _Call:
         says that a command failed which users' code ran on a node.
         """
         is_main = threading.current_thread() is threading.main_thread()
+        # The watchdog raises `Abandoned` inside a call that it has given up.
         if isinstance(error, Abandoned) or (is_main and is_interruption(error)):
             return False
         if isinstance(error, RemoteError):
@@ -374,6 +391,7 @@ class _GuardedContext:
     context: AbstractContextManager[object]
 
     def __enter__(self) -> object:
+        # Entering must return a factory of clients, so the result is checked to be callable.
         factory = _declare_method(Callable)
         return replace(self.call, method=factory).make(self.context.__enter__)
 

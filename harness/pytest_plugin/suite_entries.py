@@ -61,16 +61,19 @@ def summarize_stored_runs(paths: Sequence[Path]) -> list[SuiteEntry]:
 
 def _summarize_run(result: RunResult, expected: Collection[str] = ()) -> SuiteEntry:
     """Return the entry of a run. expected: the anomalies that its test requires."""
+    # The account has what happened in the run, such as the faults that took hold (`held`).
     account = Account.of(result.evidence)
     anomalies = list(dict.fromkeys(anomaly.name for _, anomaly in found_anomalies(result.verdicts)))
-    main_anomaly = subject_of(result)
+    main_anomaly = subject_of(result)  # normally the worst; None if there is no anomaly
+
     # A fault that met no request says nothing about outages.
     impacts = measure_impact(result.evidence)
     outages_s = [impact.outage_s for impact in impacts if impact.periods["during"].requests]
 
     title = result.label
     if result.plan is not None:
-        title = " · ".join([title, names_text(result.plan, UNICODE), *_list_settings(result)])
+        bug_and_seed = names_text(result.plan, UNICODE)
+        title = " · ".join([title, bug_and_seed, *_list_settings(result)])
 
     return SuiteEntry(
         status=result.status,
@@ -117,7 +120,12 @@ def summarize_hunt(summary: HuntSummary, summary_path: Path | None) -> SuiteEntr
 
 
 def _summarize_without_evidence(result: RunResult) -> SuiteEntry:
-    """Return the entry of a run of which only the verdicts and their figures are left."""
+    """Return the entry of a run of which only the verdicts and their figures are left.
+
+    Figures are a checker's statistics. For each kind of fault, the checker `faults` counts how many
+    reached each state, as in {"kill": {"active": 3, ...}}. The checker `stats` has the longest
+    outage of the main phase.
+    """
     states_by_kind = _read_figures(result, "faults", "kinds")
     faults = {kind: states["active"] for kind, states in states_by_kind.items() if states["active"]}
     outage_s = _read_figures(result, "stats", "main").get("longest_outage_s")

@@ -3,6 +3,11 @@
 Operations take milliseconds, but may lie seconds apart. On a true scale they would be invisible. So
 each gap between two events gets a weight, which is its length unless it is far longer than the
 others. Such a gap is "broken", like the axis of a chart. Columns are then shared by weight.
+
+For example, events at 0, 1, 3 and 1003 ms have gaps of 1, 2 and 1000 ms. The last is broken, and
+weighs only five times the next smaller one, so the weights are 1, 2 and 10. On a line of 23
+columns, each gap gets a minimum of 3 plus its share of the other 13: the events are in the columns
+0, 4, 9 and 22.
 """
 
 from __future__ import annotations
@@ -55,8 +60,9 @@ def scale(times_ns: Sequence[int], span: int, splits: int = 0) -> TimeScale:
 
     Clocks may stand still or go back between two records; the order of the records counts.
     At most half of the gaps are shortened.
-    splits: how many times are mere marks within a gap, such as the end of a fault. Each allows one
-    more gap to be shortened.
+
+    splits: how many of `times_ns` are only marks, such as the end of a fault. A mark may split one
+    long gap into two, so each allows one more gap to be shortened.
     """
     steady = list(accumulate(times_ns, max))
     gaps = [later - earlier for earlier, later in pairwise(steady)]
@@ -75,17 +81,13 @@ def _weights(gaps: Sequence[int], most_broken: int) -> tuple[list[float], list[b
     ordered = sorted((gap for gap in gaps if gap > 0), reverse=True)
     if not ordered:
         return [1.0] * len(gaps), [False] * len(gaps)
-    limits = (
-        shorter
-        for longer, shorter in list(pairwise(ordered))[:most_broken]
-        if longer > BREAK_FACTOR * shorter
-    )
-    limit = next(limits, None)
-    if limit is None:
-        return [float(gap) for gap in gaps], [False] * len(gaps)
-    cut = float(BROKEN_WEIGHT * limit)
-    broken = [gap > limit for gap in gaps]
-    return [cut if long else float(gap) for gap, long in zip(gaps, broken, strict=True)], broken
+
+    for longer, shorter in list(pairwise(ordered))[:most_broken]:
+        if longer > BREAK_FACTOR * shorter:
+            broken_weight = float(BROKEN_WEIGHT * shorter)
+            weights = [broken_weight if gap > shorter else float(gap) for gap in gaps]
+            return weights, [gap > shorter for gap in gaps]
+    return [float(gap) for gap in gaps], [False] * len(gaps)
 
 
 def _widths(weights: Sequence[float], room: int) -> list[int]:

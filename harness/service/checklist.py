@@ -19,24 +19,14 @@ For example, say that writes at n2 have only failed since healing, and the bound
 - If retries still fail after 10 s, it has *failed*, and the system is to blame.
 - But it is only *unproved* if `doubts` has an objection, such as that the client raised the errors.
 
-The *kind* of an operation is its name, such as `read`. An `Outage` is a series of failures with no
-answer between them. Its `kind` or `node` is None if it concerns all of them. It is *open* if it
-still goes on, and a *relapse* if there was a success between healing and its start. Its `chance` is
-the probability of so many failures in a row on the healthy system.
+The *kind* of an operation is its name, such as `read`. `Service` has the history as arrays with one
+element for each operation, and these times, in their usual order:
 
-`Service` has arrays with one element for each operation, and these times, in their usual order:
-`healed_ns` (the last fault is healed), `rejoined_ns` (the last node is back), `final_start_ns` (the
-final reads begin), `retry_start_ns` (the retries begin) and `last_retry_round_ns` (their last round
-begins).
-
-Three of its arrays classify how operations ended:
-
-- `is_proper_reply`: a success, or a refusal that a healthy system gives too.
-- `shows_service`: the same, but without refusals to hand out something, such as a lock.
-- `shows_outage`: a failure which shows that the system did not serve the operation.
-
-A `chance` of at most `UNUSUAL_CHANCE` makes failures unusual. An outage `is_significant` if it has
-so many failures, and such a low chance, that coincidence is ruled out.
+    healed_ns            The last fault is healed.
+    rejoined_ns          The last node is back.
+    final_start_ns       The final reads begin.
+    retry_start_ns       The retries begin.
+    last_retry_round_ns  Their last round begins.
 
 Branches that ask `legacy` concern only the plans of older releases.
 """
@@ -75,6 +65,10 @@ class Item:
     """An entry of the checklist that has not passed: an outage, and how it is judged."""
 
     outage: Outage
+    """A series of failures (`rows`) with no answer between them. Its `kind` or `node` is None if it
+    concerns all of them. It `is_open` if it still goes on. Its `chance` is the probability of so
+    many failures in a row on the healthy system, and it `is_significant` if their number and that
+    chance rule out a coincidence."""
     rule: Rule | None = None
     """The rule that excuses the outage or leaves it unproved; None if the system is to blame."""
     why: str = ""
@@ -95,6 +89,7 @@ class Checklist:
 
     @cached_property
     def items(self) -> Sequence[Item]:
+        """The judged outages: past ones, ongoing ones, those of single keys, and stuck locks."""
         outages = (
             *self._find_load_outages(),
             *self._find_open_outages(),
@@ -169,7 +164,11 @@ class Checklist:
                     yield outage
 
     def _is_proved_by_load(self, outage: Outage) -> bool:
-        """Return whether an outage that cannot be retried has enough evidence to become an item."""
+        """Return whether an outage that cannot be retried has enough evidence to become an item.
+
+        An outage at all nodes must follow a fault, and be significant. At a single node, unusual
+        failures are enough, provided that other nodes served the same kind of operation.
+        """
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
@@ -186,6 +185,7 @@ class Checklist:
             if outage is None:
                 continue
 
+            # In a *relapse*, the kind did work after healing, and then stopped again.
             if node is None and not outage.is_relapse:
                 failing_everywhere.add(kind)
             # A whole node is singled out only if other nodes serve what fails there.
@@ -199,7 +199,8 @@ class Checklist:
         attempts = service.select(kind, node) & service.has_ended
         # The system as a whole has not recovered if it only gives refusals such as "the lock is
         # held". For a single node such a refusal counts as a success, because its clients may lose
-        # every race for the lock.
+        # every race for the lock. `is_proper_reply` marks successes and the refusals that a healthy
+        # system gives too; `shows_service` leaves out refusals to hand out something.
         successes = attempts & (service.shows_service if node is None else service.is_proper_reply)
 
         if not successes.any():
@@ -231,8 +232,9 @@ class Checklist:
             for outage in self.failing_keys
             if outage.keys and service.is_final_read_outage(outage)
         ]
-        is_read = service.is_final & (service.started_ns < service.retry_start_ns)
-        return is_read & np.isin(service.key_codes, service.key_codes[unreadable_rows])
+        unreadable_keys = service.key_codes[unreadable_rows]
+        is_final_read = service.is_final & (service.started_ns < service.retry_start_ns)
+        return is_final_read & np.isin(service.key_codes, unreadable_keys)
 
     def _has_errors_among_refusals(self, kind: str) -> bool:
         """Return whether keys got errors in the last round, where only refusals are usual.
@@ -244,9 +246,8 @@ class Checklist:
         service = self.service
         is_refusal = service.history.outcome == FAIL_CODE
         is_error = ~service.is_proper_reply & ~is_refusal
-        before_faults = service.kind_masks[kind] & (
-            service.ended_ns <= service.quiet_periods[0].until_ns
-        )
+        first_fault_ns = service.quiet_periods[0].until_ns
+        before_faults = service.kind_masks[kind] & (service.ended_ns <= first_fault_ns)
         had_only_refusals = is_refusal[before_faults].any() and not is_error[before_faults].any()
         if not had_only_refusals:
             return False

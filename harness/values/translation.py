@@ -3,10 +3,9 @@
 Workloads and checkers use small numbers, while the system should store values of many sizes.
 `shapes.py` finds the numbers in an operation, and `texts.py` converts and verifies each one.
 
-A *walk* is a function that copies an argument or result, and passes each such value through
-`_expand_value` or `_verify_value`. Their parameter `kind` says how the value is stored; `ELEMENT`
-means as part of a list or set. `settings.initial`, which a key reads as before its first write, is
-never translated.
+For example, a write of 17 reaches the client as the short text "n17x", or as a longer one such as
+"v17KQZTA300x8fLq...": the number, a hash of the key, the size, and filler. A read of either text is
+recorded as 17. If its filler is damaged, the read also gets an error.
 """
 
 from __future__ import annotations
@@ -46,6 +45,11 @@ class Translation:
 
     def __init__(self, settings: ValueSettings) -> None:
         self._initial = settings.initial
+        """What a key reads as before its first write. It is never translated."""
+
+        # `opaque` says which parts of each operation hold the values. `walks` makes a function for
+        # each such operation, which copies its argument or result and passes those parts through
+        # our method. That also gets their `kind`, which is `ELEMENT` within a list or set.
         self._arguments = walks(settings.opaque, ARGUMENT, self._expand_value)
         self._results = walks(settings.opaque, RESULT, self._verify_value)
         self._known: dict[str, dict[str, int]] = defaultdict(dict)
@@ -54,7 +58,10 @@ class Translation:
         self._known_bytes = 0
 
     def argument(self, f: str, key: Value, argument: Value, sizes: Sequence[int] | None) -> Value:
-        """Return an argument for the client. sizes: as `Sizes.of` has returned them."""
+        """Return an argument for the client, with texts in place of its numbers.
+
+        sizes: the size in bytes of each text, in order; None if all have the short form.
+        """
         walk = self._arguments.get(f)
         return walk(key, argument, iter(sizes or _ALL_SHORT)) if walk else argument
 
@@ -62,6 +69,8 @@ class Translation:
         """Return a result for the history, and what is wrong with its first corrupt value."""
         walk = self._results.get(f)
         if walk is None:
+            # The result has no declared values, so any intact texts are converted, but damaged ones
+            # go unnoticed.
             return with_numbers(result), None
         errors: list[str] = []
         return walk(key, result, errors), errors[0] if errors else None
@@ -101,12 +110,14 @@ class Translation:
         if (kind == ELEMENT or len(value) <= LONGEST_REMEMBERED) and value in remembered:
             return remembered[value]
         if (number := number_of(key_text, value)) is not None:
+            # Each read of a list or set returns its elements again, so they are worth caching.
             if kind == ELEMENT:
                 self._remember(key_text, value, number)
             return number
 
         damage = damage_of(key_text, value)
         errors.append(f"{CORRUPT}{damage.kind}: key {key_text} has {damage.description}")
+        # This is the number at the start of the text, or -1 if it is missing or for another key.
         return damage.number
 
     def _remember(self, key: str, text: str, number: int) -> None:

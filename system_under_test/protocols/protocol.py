@@ -161,8 +161,11 @@ class KnownProtocol(Database):
     def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
         """Return a factory of clients that support the operations of a workload."""
         served = self.served(topology)
+        # `clients` has a class for each data type of the database, such as registers or sets.
         data_type_client = client_for(vocabulary, self.clients, self.name)
-        # The mixin comes first, so that its `connect` replaces that of the data type's client.
+
+        # Derive a class from it with `type(name, bases, attributes)`. The mixin comes first, so
+        # that its `connect` replaces that of the data type's client.
         client_class = (
             type(
                 data_type_client.__name__,
@@ -219,9 +222,12 @@ class KnownProtocol(Database):
 
         served = self.served(topology)
         answers = ask_every_node(served, ask, limit_s=2 * ANSWER_LIMIT_S)
-        errors = (answer for answer in answers.values() if isinstance(answer, str))
-        reason = next(errors, None) or silent(served, answers)
-        return reason or (None if any(answers.values()) else "no node takes writes")
+        for answer in answers.values():
+            if isinstance(answer, str):
+                return answer
+        if missing_answers := silent(served, answers):  # such as "n2 does not answer"
+            return missing_answers
+        return None if any(answers.values()) else "no node takes writes"
 
     def guarantee(self, workload: str, topology: Topology) -> Guarantee | None:
         if workload in self.levels:
@@ -248,8 +254,11 @@ class KnownProtocol(Database):
 
         def guarantee(workload: str, topology: Topology) -> object:
             declared = own["guarantee"](workload, topology) if "guarantee" in own else None
-            # If the system's facts name a level for this workload, None lets that level apply.
-            return declared or (None if workload in facts else self.guarantee(workload, topology))
+            if declared:
+                return declared
+            if workload in facts:
+                return None  # the harness then uses the level that the system's facts name
+            return self.guarantee(workload, topology)
 
         # `implemented` returns None for a method that is only the default of `System`.
         defaults = {

@@ -81,6 +81,7 @@ class Kubernetes(AgentCluster[PodHost]):
         if len(self._nodes) != node_count or node_count > len(TAGS):
             message = f"{source} has {len(self._nodes)} pods"
             raise UsageError(message, advice=f"leave out --nodes; a run can have {len(TAGS)} pods")
+
         self._addresses = dict.fromkeys(self._nodes, "")
         self._node_by_address: dict[str, str] = {}
         """The node of each address that a pod has had during the run."""
@@ -88,7 +89,10 @@ class Kubernetes(AgentCluster[PodHost]):
         self._client_network = ClientNetwork()
         self._undo = contextlib.ExitStack()
         self._down = threading.Event()
+        """Set when the run is interrupted or over, which ends the waits and the threads."""
         self._redirect_lock = threading.Lock()
+
+        # Create the usual facets, and then replace those that work differently for pods.
         self._create_facets(Topology(addresses=self._addresses), real_clock=False)
         self.network = PodNetwork(self.host, self._addresses, self._list_spared_addresses)
         self.clocks = PodClocks(self.host, self._addresses)
@@ -104,6 +108,7 @@ class Kubernetes(AgentCluster[PodHost]):
         require_consent(self._source, self._target)
 
     def daemons_of(self, node: str) -> Sequence[DaemonSpec]:
+        """Describe each container. Kubernetes starts it, so `argv` is only a placeholder."""
         return [DaemonSpec(name=name, argv=("container",)) for name in self._nodes[node]]
 
     def entered(self) -> contextlib.AbstractContextManager[None]:
@@ -124,13 +129,14 @@ class Kubernetes(AgentCluster[PodHost]):
 
     def _create_hosts(self, target: Target, run_id: str) -> None:
         """Begin to watch the pods, and create a host for each node, so far without an agent."""
-        self._fault_pods = FaultPods(target.kubectl, self._clock_library(), run_id)
+        self._fault_pods = FaultPods(target.kubectl, self._prepare_clock_library(), run_id)
         self._undo.callback(self._fault_pods.close)
         self._watch = PodWatch(target, [*self._nodes])
         self._undo.callback(self._watch.end)
         self._hosts = {node: PodHost(node, target.kubectl) for node in self._nodes}
         for host in self._hosts.values():
             self._undo.callback(host.end_logs)
+        # `leave` lets an agent heal its faults and end.
         self._undo.callback(on_nodes, self._hosts, lambda node: self._hosts[node].leave())
 
     def _start_agents(self, target: Target) -> None:
@@ -139,6 +145,7 @@ class Kubernetes(AgentCluster[PodHost]):
         ran_before = not target.manifests
         self._nodes = {node: [*pods[node].containers] for node in self._nodes}
         on_nodes(pods, lambda node: self._await_entry(node, pods[node]))
+        # `adopt` registers the containers, follows their logs, and stores the pod as `host.pod`.
         # With `is_old`, whatever a pod has logged before the run is skipped.
         on_nodes(pods, lambda node: self._hosts[node].adopt(pods[node], is_old=ran_before))
 
@@ -161,6 +168,7 @@ class Kubernetes(AgentCluster[PodHost]):
         self.daemons.start(specs)
 
     def log_paths(self, node: str, spec: DaemonSpec) -> Sequence[str]:
+        """Return the pseudo-path under which the host serves a container's output."""
         return (f"{OUTPUT}{spec.name}",)
 
     def data_paths(self, node: str) -> Sequence[str]:
@@ -192,7 +200,8 @@ class Kubernetes(AgentCluster[PodHost]):
         self._undo.close()
         self._hosts = {}
 
-    def _clock_library(self) -> Mapping[str, bytes]:
+    def _prepare_clock_library(self) -> Mapping[str, bytes]:
+        """Return the library that skews clocks, by file name. On failure, disable clock faults."""
         try:
             libraries = compiled_libraries()
             return {
@@ -223,6 +232,7 @@ class Kubernetes(AgentCluster[PodHost]):
         raise DaemonStartError(": ".join([f"no pod runs for {', '.join(missing)}", *warnings[-1:]]))
 
     def _follow(self, node: str) -> None:
+        """Keep up with the changes of a node's pod until the run ends."""
         while not self._down.wait(0.02):
             try:
                 self._catch_up(node)
@@ -234,6 +244,7 @@ class Kubernetes(AgentCluster[PodHost]):
         """Bring a node's agent, faults and logs up to date with its pod; can be repeated."""
         host = self._hosts[node]
         pod = self._watch.pods.get(node)
+        # `pod` is what Kubernetes reports now, and `host.pod` is what was last adopted.
         if host.pod is not None and pod is not None and _is_same_pod(host.pod, pod):
             # If the pod is being deleted, partitions must expect its successor at a new address.
             if pod.is_leaving:

@@ -7,6 +7,12 @@ the IP header, and receivers drop packets by tag.
 Also, a replacement pod has an address that no rule names yet. A node is *vacant* from the loss of
 its pod until the new pod has its rules. Meanwhile, the nodes that are cut off from it get a list of
 the known addresses, and treat any other as possibly that of the new pod.
+
+For example, n1 is cut off from n2, whose tag is 7, and then the pod of n2 is replaced:
+
+    cut           n1 drops the packets that have the address of n2, or the tag 7.
+    vacate("n2")  In addition, n1 connects only with known addresses, and so not with the new pod.
+    occupy("n2")  The new pod gets its rules, n1 blocks the new address, and that restriction ends.
 """
 
 from __future__ import annotations
@@ -46,6 +52,7 @@ class PodNetwork(AgentNetwork):
         self._bystanders = bystanders
         self._tags = dict(zip(addresses, TAGS, strict=False))
         self._grudges: dict[str, Grudge] = {}
+        """The active partitions, by the name of their layer."""
         self._vacant: set[str] = set()
         # The rules that each node has; None if it is unknown whether they arrived.
         self._sent_rules: dict[str, Value] = {}
@@ -81,11 +88,15 @@ class PodNetwork(AgentNetwork):
         with self._lock:
             self._sent_rules.pop(node, None)
             # Send the base class's rules by address again: those on the other nodes still name the
-            # old pod's address, and the new pod has no rules yet.
+            # old pod's address, and the new pod has no rules yet. `_cuts` makes receivers drop
+            # packets, and `_rejections` makes sends fail at once.
             on_nodes(self._addresses, self._cuts.apply_again)
             on_nodes(self._addresses, self._rejections.apply_again)
             self._vacant.discard(node)
             self._send_rules()
+
+            # Aim the other nodes' packet faults, such as delays, at the new address. The caller
+            # restores those of the new pod itself.
             on_nodes(self._addresses.keys() - {node}, self._packets.apply_again)
 
     def _send_rules(self) -> None:
@@ -145,6 +156,7 @@ def _complete_proof(proof: dict[str, Value], *, tagged_packets: int) -> None:
     The entry "unproved" is the reason why the fault may not have taken hold.
     """
     proof["tagged_packets"] = tagged_packets
+    # "packets" counts the dropped packets. Peers send a probe to UDP port 9 so that there are some.
     if proof.get("packets") == 0 and "unproved" in proof:
         proof["unproved"] = f"{proof['unproved']} (network policies must allow UDP port 9)"
     if not tagged_packets:

@@ -1,6 +1,10 @@
 """Narrows the nemeses and the schedule of a run to what works on its cluster.
 
 Some of that is only known once the hosts are up, such as whether their kernel can delay packets.
+
+The run's `experiment` has the nemeses and the schedule that were asked for. Provisioning calls
+`select_nemeses`, and the setup phase then calls `select_schedule`. Both are called again if the
+experiment is replaced before the load. The main phase starts with `get_fixed_faults`.
 """
 
 from __future__ import annotations
@@ -46,6 +50,7 @@ class FaultSelection:
             # tell nemeses whether the clients support cancelling.
             cancels = Cancellations(self._explain_cannot_cancel)
         testbed = make_testbed(run.system, run.cluster, run.timing.later, run.specs, cancels)
+        # If the system does not report its leader, the observer may guess it from the traffic.
         return self._observer.add_leader_guesses(testbed, run.system)
 
     def select_nemeses(self, specs: Specs, testbed: Testbed) -> None:
@@ -53,6 +58,7 @@ class FaultSelection:
 
         A nemesis that was selected before is kept, since it may have prepared the cluster.
 
+        specs: the daemons of each node. Some faults of files need a declared data directory.
         Raises: UsageError for a nemesis that was requested by name and cannot work.
         """
         run = self._run
@@ -82,10 +88,11 @@ class FaultSelection:
         self._run.directory.write_json("schedule.json", schedule.to_value())
 
     def get_fixed_faults(self) -> Schedule:
-        """Return the faults that are known before the load; a player may add more during it."""
+        """Return the faults that are known before the load. More may be added during it."""
         assert self.schedule is not None
         overtime = self._run.experiment.overtime
-        # With `replaces_schedule`, all faults come from episodes that are timed during the load.
+        # A run that may go on after its time limit has `overtime`, which supplies episodes of
+        # faults that are timed during the load. With `replaces_schedule`, there are no others.
         if overtime and overtime.replaces_schedule:
             return Schedule()
         return self.schedule
@@ -93,7 +100,8 @@ class FaultSelection:
     def _explain_cannot_cancel(self) -> str | None:
         """Return why the system's clients cannot give up a request early, if they say so."""
         run = self._run
-        if run.experiment.workload_with_clients is None:
+        uses_system_clients = run.experiment.workload_with_clients is None
+        if uses_system_clients:
             with suppress(Exception):  # some systems need running daemons to create clients
                 factory = run.system.client(run.experiment.vocabulary, run.cluster.topology)
                 reason: str | None = call_plugin("creating a client", lambda: _ask_client(factory))

@@ -1,7 +1,8 @@
 """What one member of a cluster heard from another, and what it concluded, in order of time.
 
-The picture is taken from traces in the format of the reference membership. Regular heartbeats
-share a row, so that a silence between them stands out.
+The picture is a table that explains an anomaly of failure detection. It is taken from traces in the
+format of the reference membership service. Regular heartbeats share a row, such as "12 heartbeats",
+so that a silence between them stands out.
 """
 
 from __future__ import annotations
@@ -25,7 +26,13 @@ SILENT_INTERVALS = 4
 """A gap of more than so many usual intervals between heartbeats is shown as a silence."""
 ROWS_BEFORE = 4
 """How many rows are shown before the record that proves the anomaly."""
-_EVENTS = ("heartbeat", "doubt", "vouched", "member")
+_EVENTS = (
+    "heartbeat",  # the node heard from the peer
+    "doubt",  # the peer was silent for too long, so the node probed it
+    "vouched",  # the probe was answered
+    "member",  # the node changed the peer's status
+)
+"""The kinds of trace record that are shown."""
 
 
 @dataclass(slots=True)
@@ -41,16 +48,27 @@ class _Row:
 
 
 def heartbeats_picture(account: Account, anomaly: Anomaly, _glyphs: Glyphs) -> Picture | None:
-    """Return a node's records about a peer, around the last such record of a proof."""
-    proofs = [
-        proof
-        for proof in anomaly.evidence
-        if isinstance(proof, dict) and event_of(proof) in _EVENTS
+    """Return a node's records about a peer, around the last one that an anomaly cites.
+
+    account: what the report knows about the run. Its `records` are the nodes' traces.
+    Return None if the anomaly cites no such record, or the node never heard from that peer.
+    """
+    cited_records = [
+        cited
+        for cited in anomaly.evidence
+        if isinstance(cited, dict) and event_of(cited) in _EVENTS
     ]
-    if not proofs or (span := account.records.span_of(proofs[-1])) is None:
+    if not cited_records:
         return None
-    node = str(proofs[-1]["node"])
-    peer = _peer(proofs[-1])
+
+    # The time of a record is known only as a span. The picture always uses the end of that span.
+    proof = cited_records[-1]
+    proof_span = account.records.span_of(proof)
+    if proof_span is None:
+        return None
+
+    node = str(proof["node"])
+    peer = _peer(proof)
     records = [
         (when.latest_ns, record)
         for when, record in account.records.list_dated(node, _EVENTS)
@@ -58,8 +76,10 @@ def heartbeats_picture(account: Account, anomaly: Anomaly, _glyphs: Glyphs) -> P
     ]
     if peer is None or not any(event_of(record) == "heartbeat" for _, record in records):
         return None
-    rows = _rows(records)
-    first = max(0, sum(row.from_ns < span.latest_ns for row in rows) - ROWS_BEFORE)
+
+    rows = _merge_into_rows(records)
+    rows_before_proof = sum(row.from_ns < proof_span.latest_ns for row in rows)
+    first = max(0, rows_before_proof - ROWS_BEFORE)
     return Picture(
         headings=["time", f"what {node} recorded about {peer}"],
         rows=[[*_cells(row, account.origin_ns)] for row in rows[first : first + ROWS_SHOWN]],
@@ -67,10 +87,11 @@ def heartbeats_picture(account: Account, anomaly: Anomaly, _glyphs: Glyphs) -> P
 
 
 def _peer(record: Record) -> Value:
+    """Return whom a record is about. The event "member" has its own name for that field."""
     return record.get("peer", record.get("member"))
 
 
-def _rows(records: Sequence[tuple[int, Record]]) -> Sequence[_Row]:
+def _merge_into_rows(records: Sequence[tuple[int, Record]]) -> Sequence[_Row]:
     """Merge successive heartbeats into one row. A silence or another record begins a new row."""
     beats_ns = [time_ns for time_ns, record in records if event_of(record) == "heartbeat"]
 
@@ -80,6 +101,7 @@ def _rows(records: Sequence[tuple[int, Record]]) -> Sequence[_Row]:
     rows: list[_Row] = []
     for time_ns, record in records:
         is_beat = event_of(record) == "heartbeat"
+        # With `pop`, only the first of several heartbeats at the same time gets the gap.
         if is_beat and (gap_ns := gaps_ns.pop(time_ns, 0)) > limit_ns:
             rows.append(_Row(record, time_ns, time_ns, silence_ns=gap_ns))
         elif is_beat and rows and event_of(rows[-1].record) == "heartbeat":
@@ -91,6 +113,7 @@ def _rows(records: Sequence[tuple[int, Record]]) -> Sequence[_Row]:
 
 
 def _cells(row: _Row, origin_ns: int) -> Iterator[Cell]:
+    """Yield a row's time, counted from `origin_ns`, and its text. A silence is highlighted."""
     yield Cell(span_text(row.from_ns - origin_ns, row.until_ns - origin_ns), Tone.QUIET)
     if event_of(row.record) != "heartbeat":
         yield Cell(record_phrase(row.record, is_brief=True))

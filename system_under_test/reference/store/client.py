@@ -1,4 +1,12 @@
-"""A client of the reference store: its session keeps causal context, and moves between nodes."""
+"""A client of the reference store: its session keeps causal context, and moves between nodes.
+
+Each successful answer has a *context*, which says what the session has seen. The client sends it
+back unchanged with its next request, so that any node knows which writes that request follows.
+Writes that did not see each other may both be kept, as *siblings*.
+
+The client does no I/O. Each operation is a `Conversation`: a generator that yields requests, is
+sent their responses, and returns the outcome.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +68,7 @@ class StoreClient:
             self._contexts.clear()
 
     def exchange(self, f: str, key: Value, argument: Value) -> Conversation:
+        """Perform one operation, with all of its requests at the same node."""
         node = self.nodes[self._next_node % len(self.nodes)]
         if self.sessions is Sessions.MOVE:
             self._next_node += 1
@@ -112,6 +121,7 @@ class StoreClient:
         return str(level) if covers_all_keys else f"{level} {canonical(key)}"
 
     def _make_reply(self, response: Response, key: Value) -> Reply:
+        """Convert a response to an outcome, and add the session's context to a success."""
         reply = reply_of(response)
         if isinstance(reply, Ok) and isinstance(response, Answer):
             context = self._contexts.get(self._context_scope(key))
@@ -122,7 +132,10 @@ class StoreClient:
 
 
 def _cart_items(value: Value) -> Sequence[Value]:
-    """Return the items of a cart. After concurrent writes, it has one list for each sibling."""
+    """Return the items of a cart. After concurrent writes, it has one list for each sibling.
+
+    For example, [1, 2] stays as it is, and the siblings [[1, 2], [1, 3]] give [1, 2, 1, 3].
+    """
     if not isinstance(value, list):
         return []
     if value and all(isinstance(item, list) for item in value):
