@@ -7,6 +7,9 @@ system gave them, as in Jepsen's `monotonic` for CockroachDB.
 
 A *sighting* is one number that one operation saw. A read in row 3 that returns {"x": 5, "y": 2} has
 two sightings with that row, one for each key.
+
+A single key can show a decrease. Several keys can also show a cycle: if one read returns x=1, y=0
+and another x=0, y=1, then each must precede the other.
 """
 
 from __future__ import annotations
@@ -130,6 +133,7 @@ class _Sightings:
         malformed: Sequence[int] = ()
         value: Column
         if isinstance(result, IntegerColumn):
+            # Every result is one integer or null, so nothing needs to be parsed.
             rows = rows[result.present]
             value = result.take(np.flatnonzero(result.present))
             names = history.key.take(rows)
@@ -146,7 +150,7 @@ class _Sightings:
         return cls(
             history=history,
             row=rows,
-            key=number_values((names,), build_blank_coded_column(0), None).singles[0],
+            key=_number_keys(names),
             names=names,
             value=value,
             value_rank=value_rank,
@@ -160,6 +164,8 @@ class _Sightings:
         """
         if not by_session:
             return self.key
+
+        # `compact_integers` replaces integers by small ones, and also returns a bound on those.
         all_present = np.ones(len(self.row), np.bool_)
         session, session_limit = compact_integers(self.history.session[self.row], all_present)
         group, _ = compact_integers(self.key * session_limit + session, all_present)
@@ -167,6 +173,7 @@ class _Sightings:
 
     def decreased_in_time(self, *, by_session: bool) -> Iterator[_Decrease]:
         """Yield numbers smaller than one seen by an operation that had ended before."""
+        # A time here is a position in the order of all invocations and completions.
         windows = KeyWindows.for_single_key(*compute_positions(self.history))
         group = self._group(by_session=by_session)
 
@@ -193,6 +200,8 @@ class _Sightings:
         """Yield numbers that `generate` returned twice, in any order."""
         generated = np.flatnonzero(self.history.is_f(GENERATE)[self.row])
         group = self._group(by_session=by_session)
+
+        # Sort by group, then by value, then by row, so that repeats become neighbours.
         sort_columns = (self.row[generated], self.value_rank[generated], group[generated])
         sightings = generated[order_by(sort_columns)]
         is_repeated = (np.diff(self.value_rank[sightings]) == 0) & (np.diff(group[sightings]) == 0)
@@ -235,7 +244,8 @@ class _Sightings:
         rows = np.unique(self.row)
         edges.add_realtime(self.history, rows, ended=rows)
 
-        # The nodes below `len(history)` are rows, and the others are auxiliary.
+        # The nodes below `len(history)` are rows, and the others are auxiliary. `ONWARD` edges
+        # leave auxiliary nodes and cost nothing, so the shortest cycle has the fewest operations.
         graph = edges.build()
         for component in graphs.find_strong_components(graph.with_costs(graph.kind != ONWARD)):
             yield [node for node in graphs.shortest_cycle(component) if node < len(self.history)]
@@ -245,6 +255,8 @@ class _Sightings:
 
         An auxiliary node after each value saves an edge for each pair of operations. A `WW` edge
         leads into it, and an `ONWARD` edge, which adds nothing to the length of a cycle, leads out.
+
+        If A and B saw x=1, and C and D saw x=2, the edges are A, B -> (after x=1) -> C, D.
         """
         # Number the distinct pairs of key and value in ascending order.
         order = np.lexsort((self.value_rank, self.key))
@@ -295,6 +307,12 @@ class _Sightings:
 
     def _shown(self, at: int) -> str:
         return shown(self.value.value(at))
+
+
+def _number_keys(names: Column) -> Integers:
+    """Return a small integer for each key, which only equal keys share."""
+    no_pairs = build_blank_coded_column(0)
+    return number_values(singles=(names,), pairs=no_pairs, initial=None).singles[0]
 
 
 def _parse_results(

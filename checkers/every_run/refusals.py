@@ -3,6 +3,9 @@
 A starved machine makes answers late. It does not make a system answer hundreds of requests at once
 with an error, until the end of the run. So the anomaly of an outage counts such refusals, and
 overload does not excuse one that has them.
+
+Each function takes the failed operations of one outage as `rows` of the history. The `Service` has
+that history, and arrays by row with the times and outcomes of all operations.
 """
 
 from __future__ import annotations
@@ -30,13 +33,18 @@ def count_prompt_refusals(service: Service, rows: Integers) -> int:
 
     rows: the failures of an outage that the system did not overcome by itself.
     """
+    # The rule under which overload excuses an outage also holds the thresholds of this exception.
     rule = Rule.OVERLOAD_IN_RECOVERY
-    is_prompt = service.ended_ns[rows] - service.started_ns[rows] <= rule["prompt_s"] * NS
+    longest_prompt_ns = rule["prompt_s"] * NS
+    required_count = max(rule["refusals"], rule["refused_share"] * len(rows))
+
+    is_prompt = service.ended_ns[rows] - service.started_ns[rows] <= longest_prompt_ns
     is_prompt &= ~service.select_by_error(_TIMEOUT)[rows]
-    if nodes_hit(service.faults, Effect.ENDS_PROCESS):
+    may_be_starting = bool(nodes_hit(service.faults, Effect.ENDS_PROCESS))
+    if may_be_starting:
         is_prompt &= ~service.select_by_error(_NOT_LISTENING)[rows]
     count = int(is_prompt.sum())
-    return count if count >= max(rule["refusals"], rule["refused_share"] * len(rows)) else 0
+    return count if count >= required_count else 0
 
 
 def choose_examples(service: Service, rows: Integers) -> tuple[Operation, ...]:
@@ -49,9 +57,12 @@ def choose_examples(service: Service, rows: Integers) -> tuple[Operation, ...]:
 
 def describe_errors(service: Service, rows: Integers) -> str:
     """Return a clause with the most frequent error of these operations, if they have any."""
-    # An `Ok` shows an outage only if it is the refusal of a lock that nobody had used.
+    # A lock that is not granted has the outcome ok, and is normal if somebody else holds it. But
+    # refusing a lock that nobody has used shows an outage. No other ok operation does.
     if service.is_ok[rows[-1]] and service.shows_outage[rows[-1]]:
         return "; it was refused although nobody could hold it"
+
+    # `typical_failures` passes over redirects to another node, unless nearly all errors are such.
     error = most_frequent_error(
         service.history, typical_failures(service.history, rows, service.evidence)
     )

@@ -4,9 +4,9 @@ For example, session A writes x=1, y=2 and z=3, at the *positions* 0, 1 and 2. S
 and then y=2. From its first read on, B must not miss the two entries of A before z=3. The second
 read alone would demand only one, so the count is a running maximum for each pair of sessions.
 
-An *entry* is the index of an operation in `Accesses`, and the *source* of a read is the entry that
-wrote its value. Two integers are *packed* as `first * limit + second`, so that one binary search
-handles both.
+An *entry* is the index of an operation. `accesses.session` and `program.position` have its session
+and its position there. For a read, `accesses.source` has the entry that wrote its value, or a
+negative number if none did.
 """
 
 from __future__ import annotations
@@ -41,7 +41,11 @@ class SessionLists:
     length: Integers
 
     def choose_shorter(self, other: SessionLists) -> SessionLists:
-        """Return for each read the shorter of its two lists."""
+        """Return for each read the shorter of its two lists.
+
+        A caller that needs only the sessions which are in both lists can go through either one.
+        """
+        # The result appends `other.sessions` to ours, which shifts the starts of its lists.
         start = np.where(other.length < self.length, len(self.sessions) + other.start, self.start)
         length = np.minimum(self.length, other.length)
         return SessionLists(np.append(self.sessions, other.sessions), start, length)
@@ -61,7 +65,14 @@ class SeenSessions:
     A session that saw a write must also see what the writer's session did before it.
 
     `_readers` has the entries that read a write. They are sorted by their own session, the session
-    of that write, and their position. The other arrays are parallel to it.
+    of that write, and their position. The other arrays are parallel to it. In the module's example:
+
+        _readers   _session_pairs  _packed_positions  _seen_counts
+        read z=3   (B, A)          (B, A, 0)          2
+        read y=2   (B, A)          (B, A, 1)          2
+
+    Each tuple is *packed* into one integer, as `first * limit + second`, which sorts like the
+    tuple. So one binary search finds a position within a pair of sessions.
     """
 
     def __init__(self, past: Past) -> None:
@@ -69,6 +80,8 @@ class SeenSessions:
         program = past.program
         self._accesses = accesses
         self._program = program
+
+        # `program.order` lists entries by session and position, and the sort below is stable.
         readers = program.order[accesses.source[program.order] >= 0]
         pair = self._pack_sessions(readers, accesses.session[accesses.source[readers]])
         order = order_by((pair,))
@@ -92,6 +105,7 @@ class SeenSessions:
         return SessionLists(writer_session, start, end - start)
 
     def _pack_sessions(self, reads: Integers, session: Integers) -> Integers:
+        """Pack the session of each read with the given session of a writer."""
         return self._accesses.session[reads] * self._accesses.session_count + session
 
     def _find_last_reader(self, reads: Integers, session: Integers) -> Integers:
@@ -119,6 +133,8 @@ class SeenSessions:
         source = self._accesses.source
         position = self._program.position
         index = int(self._find_last_reader(np.array([read]), self._accesses.session[[known_by]])[0])
+
+        # Go back through the reads from that session, to one whose write came after `known_by`.
         while position[source[self._readers[index]]] <= position[known_by]:
             index -= 1
         reader = int(self._readers[index])

@@ -1,20 +1,12 @@
 """Anomalies that a single key or transaction shows, without a cycle.
 
+Transactions append unique elements to lists, one for each key, and read whole lists. So the longest
+read of a key shows the order of its appends, and every other read must be a prefix of it.
+
 G1a and G1b are Adya's aborted and intermediate reads. In a lost update, two transactions read the
 same version of a key and both changed it. A fractured read sees one write of a transaction and
 misses another (Bailis et al., "Scalable atomic visibility with RAMP transactions", 2014, section
 3).
-
-Reads and appends are indexes in `Accesses`; an entry is the index of an append. A position is the
-index of an element in `Versions`.
-
-For example, if the longest reads of the keys 0 and 1 are [a, b] and [c], then a, b and c have the
-*positions* 0, 1 and 2, and `order.key_start` is [0, 2, 3]. `order.append_entry[1]` is the entry
-that appended b. `state.length_before_txn` is the length of each read without its own transaction's
-appends: it is 1 for a read of [a], which saw position 0 and missed position 1. `order.position`
-maps entries to positions. It has -1 for an entry that no read shows. `order.append_entry` has -1
-for an element that was never appended, or only by an aborted transaction. In that last case,
-`order.aborted_entry` has the index of the append in `accesses.aborted_appends`.
 """
 
 from __future__ import annotations
@@ -48,7 +40,7 @@ class _ReadPairs(NamedTuple):
 
     seeing_read: Integers
     seen_position: Integers
-    """The position of the last element of `seeing_read`."""
+    """Where `Versions` has the last element of `seeing_read`."""
     writer: Integers
     other_read: Integers
 
@@ -77,7 +69,27 @@ def find_uncommitted_elements(accesses: Accesses, order: Versions) -> Iterator[A
 
 
 class _Search:
-    """Finds each kind of anomaly, with lookup tables that all kinds share."""
+    """Finds each kind of anomaly, with lookup tables that all kinds share.
+
+    `accesses.reads` and `accesses.appends` are tables with the columns `txn` (a row of the
+    history), `key`, and `index` (the place within the transaction). A *read* is an index into the
+    first table, and an *entry* one into the second. `get_read` and `get_append` turn them back into
+    [f, key, value].
+
+    `order` lays the longest reads of all keys end to end. A *position* is an index into that. For
+    example, if key 0 was read as [a, b] and key 1 as [c, d], then `order.key_start` is [0, 2, 4]:
+
+        position  key  element  append_entry  aborted_entry
+        0         0    a        1             -1
+        1         0    b        0             -1
+        2         1    c        -1            0              only an aborted transaction appended c
+        3         1    d        -1            -1             nobody appended d
+
+    `order.position` maps an entry back to its position, or to -1 if no read shows it.
+
+    `state.length_before_txn` is the length of each read without its own transaction's appends. It
+    is 1 for a read of [a], which saw position 0 and missed position 1.
+    """
 
     def __init__(self, accesses: Accesses, order: Versions, state: States) -> None:
         self.accesses = accesses
@@ -219,6 +231,9 @@ class _Search:
         code = self._encode(reads.txn[self.first_reads], reads.key[self.first_reads])
         is_update = index_in(self.code_by_slot, code) >= 0  # the reader also appended to the key
         updates = self.first_reads[is_update]
+
+        # Two reads of a key saw the same version if they have the same length. Sorting by key and
+        # then by length makes them neighbours.
         updates = updates[order_by((reads.txn[updates], before[updates], reads.key[updates]))]
         is_same_version = (np.diff(reads.key[updates]) == 0) & (np.diff(before[updates]) == 0)
         for index in np.flatnonzero(is_same_version)[:MAX_ANOMALIES].tolist():
@@ -239,6 +254,7 @@ class _Search:
         return islice(self._find_all_fractured_reads(), MAX_ANOMALIES)
 
     def _find_all_fractured_reads(self) -> Iterator[Anomaly]:
+        """Pair the reads of each transaction, filter the pairs cheaply, and check the rest."""
         key_bits = _summarize_appended_keys(self.accesses)
         for pairs in self._pair_reads():
             candidates = self._select_candidates(pairs, key_bits)
@@ -286,6 +302,8 @@ class _Search:
     def _pair_reads(self) -> Iterator[_ReadPairs]:
         """Yield all pairs of first reads by one transaction, some at a time."""
         txn = self.accesses.reads.txn
+
+        # Each part is a slice of the reads that holds whole transactions.
         for part, _ in self.accesses.split_into_parts():
             begin, end = np.searchsorted(self.first_reads, (part.start, part.stop))
             reads = self.first_reads[begin:end]
@@ -315,6 +333,7 @@ class _Search:
         return read[has_writer], position[has_writer], entry[has_writer]
 
     def _reader(self, position: int) -> int:
+        """Return a transaction that read the element at a position."""
         return int(self.accesses.reads.txn[_longest_read(self.order, position)[0]])
 
     def _describe(
@@ -378,6 +397,8 @@ def make_edge_explainer(accesses: Accesses, order: Versions) -> EdgeExplainer:
     """Return a function that explains why one transaction precedes another."""
 
     def reason(step: Step, first: str, second: str) -> str:
+        # `step` is an edge of a cycle. Its `proof` is the position of the element that justifies
+        # it. An append that no read shows has no position, and is encoded as a negative number.
         is_unseen = is_write_proof(step.proof)
         if is_unseen:
             _, key, element = map(shown, accesses.get_append(decode_write_proof(step.proof)))

@@ -9,19 +9,13 @@ holds if a guessed order explains all reads, and is violated if the dependencies
 must have form a cycle. Otherwise the checker searches for an order. If that search gives up, the
 level is unknown.
 
-If one of the weak levels is required and holds, stronger ones are not examined, except for
-anomalies that a single read shows. The search gives up mostly at levels without real time, if the
-order that explains the reads is far from the order of the history. `consistent-view` has no search
-of its own: it holds if snapshot isolation does. If null was written, a read of null may show that
-write or the initial state, and both are tried.
+For example, T1 writes x=1 and y=1, and T2 reads the initial x and then y=1. T1 is the *source* of
+the second read, which gives a write-read (WR) edge from T1 to T2. T2 missed the write of x, which
+gives a read-write (RW) edge back. This cycle violates read atomic. A third kind of edge,
+write-write (WW), leads from a writer of a key to a later one.
 
-The *source* of a read is the write whose value it returned. A read is *ambiguous* if several writes
-may be its source, and *internal* if it contradicts its own transaction. In the graphs, a WW edge
-leads from a writer to a later one, WR from a writer to its reader, and RW from a reader to a writer
-that it missed. The *proof* of an edge is the read or write that justifies it. A read is stored as
-its index, and a write as a negative number.
-
-`Accesses` calls every write an append, so `accesses.appends` holds the writes.
+If a weak level is required and holds, stronger ones are not examined, except for anomalies that a
+single read shows.
 """
 
 from __future__ import annotations
@@ -104,6 +98,8 @@ class RwRegister(LevelChecker):
     known_levels = levels.REGISTER_LEVELS
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
+        # `accesses` has all reads and writes as arrays, in which a transaction is its row in the
+        # history. It also serves transactions over lists, so it calls the writes "appends".
         accesses = split_register_transactions(history, Facts(evidence.facts).initial)
         if not accesses.committed.any():
             return unknown("no transaction is known to be committed")
@@ -123,13 +119,18 @@ class RwRegister(LevelChecker):
                 )
             )
 
-        # Start with the anomalies that need no order of writes. The required level may be decided
-        # without one.
+        # `Registers` infers edges from the sources. Start with the direct anomalies, which a single
+        # read shows, such as that of an aborted write.
         registers = Registers(accesses, read_sources)
         anomalies = list(registers.find_direct_anomalies())
+
+        # Adya's read committed also forbids cycles, but only those of observed WR and WW edges.
         if self.adya and self.consistency == "read-committed" and not ambiguity_reasons:
             anomalies += _describe_cycles(registers, registers.collect_observed_edges().build())
             return self._judge_single_level(history, anomalies, has_time=has_time)
+
+        # A weak level can be proved without an order of writes, if each read has only one possible
+        # source. `known_levels` has the names of the anomalies that each level forbids.
         is_ruled_out = any(item.name in self.known_levels[self.consistency] for item in anomalies)
         may_be_proved = not (is_ruled_out or ambiguity_reasons or len(read_sources.ambiguous_reads))
         if may_be_proved and self._is_weak_level_proved(registers):
@@ -145,7 +146,12 @@ class RwRegister(LevelChecker):
     def _examine_all_levels(
         self, registers: Registers, direct_anomalies: list[Anomaly], *, has_time: bool
     ) -> tuple[list[Anomaly], Sequence[str]]:
-        """Return all anomalies, including the given ones, and the levels that stay undecided."""
+        """Return all anomalies, including the given ones, and the levels that stay undecided.
+
+        The search gives up mostly at levels without real time, if the order that explains the reads
+        is far from the order of the history. `consistent-view` has no search of its own: it holds
+        if snapshot isolation does.
+        """
         sources = registers.sources
 
         # One order of the writes that explains every read is enough. Guess it, or search for it.
@@ -157,6 +163,8 @@ class RwRegister(LevelChecker):
         if not direct_anomalies and search.has_strongest_order():
             return [], ()
 
+        # The strongest level is not proved. Rule out levels by the cycles that every order has, and
+        # search for an order at each level that is then still in doubt.
         anomalies = [*direct_anomalies, *_infer_anomalies(registers, has_time=has_time)]
         in_doubt = _find_levels_in_doubt(sources, guess)
         search_anomalies, undecided = search.decide_levels(anomalies, in_doubt)
@@ -197,7 +205,12 @@ class RwRegister(LevelChecker):
 def _has_ambiguous_values(sources: Sources) -> bool:
     """Return whether a value was written twice, and a read has several possible sources.
 
-    A read that returns what its own transaction last read or wrote needs no source.
+    `ambiguous_reads` lists such reads only if they are their transaction's first access to the key.
+    A later read needs a source only if it is self-contradicting: it differs from what its own
+    transaction last read or wrote there.
+
+    If null was written, a read of null is ambiguous too, since it may show the initial state. The
+    search tries both.
     """
     if not len(sources.repeated_writes):
         return False
@@ -296,6 +309,8 @@ def _describe_cycles(
     """
 
     def reason(step: Step, first: str, second: str) -> str:
+        # Explain the edge `step` between the transactions named `first` and `second`. Its `proof`
+        # is the index of the read that justifies it, or a write, encoded as a negative number.
         if is_write_proof(step.proof):
             return _explain_later_version(registers, step, first, second)
         _, key, value = map(shown, registers.accesses.get_read(step.proof))
@@ -346,11 +361,11 @@ class _Updates:
         self._reader = accesses.reads.txn[self._read]
         self._key = accesses.reads.key[self._read]
 
-        # Number the versions that were read: `_codes` has the code of each version, and `_version`
-        # the version of each read. An update is a read whose transaction also wrote the key.
+        # Number the versions that were read. An update is a read whose transaction also wrote the
+        # key.
         self._codes_per_key = len(accesses.history) + 1
         code = self._encode_version(self._key, sources.writer[self._read])
-        self._codes, self._version = np.unique(code, return_inverse=True)
+        self._code_by_version, self._version_by_read = np.unique(code, return_inverse=True)
         self._is_update = registers.find_write_entries(self._reader, self._key) >= 0
 
     def _encode_version(self, key: Integers, writer: Integers | int) -> Integers:
@@ -360,7 +375,7 @@ class _Updates:
     def find_lost_updates(self) -> Iterator[Anomaly]:
         """Yield pairs of transactions that read the same version of a key and both replaced it."""
         update = self._read[self._is_update]
-        version = self._version[self._is_update]
+        version = self._version_by_read[self._is_update]
         by_version = np.argsort(version, kind="stable")
         for at in np.flatnonzero(np.diff(version[by_version]) == 0)[:MAX_ANOMALIES].tolist():
             yield self._registers.build_anomaly(
@@ -372,14 +387,16 @@ class _Updates:
             )
 
     def build_graph(self, *, has_time: bool) -> Edges:
-        """Return the inferred order of transactions. proof: a read, or an encoded write."""
+        """Return the observed edges, the RW edges of updates, and session and real-time order."""
         edges = self._registers.collect_observed_edges()
+
+        # Whoever read a version precedes those that replaced it. The proof is the replacing write.
         writer, version = self._find_replacements()
-        key = self._codes[version] // self._codes_per_key
-        entry = self._registers.find_write_entries(writer, key)
-        reads = (self._reader, self._version)
+        key = self._code_by_version[version] // self._codes_per_key
+        write_index = self._registers.find_write_entries(writer, key)
+        reads = (self._reader, self._version_by_read)
         edges.add_anti_dependencies(
-            reads, (writer, version), encode_write_proof(entry), len(self._codes)
+            reads, (writer, version), encode_write_proof(write_index), len(self._code_by_version)
         )
         return edges.build_with_orders(self._registers.accesses, has_time=has_time)
 
@@ -396,21 +413,23 @@ class _Updates:
     def _find_replacements(self) -> tuple[Integers, Integers]:
         """Return two parallel arrays: transactions, and the versions that they replaced.
 
-        A version is given as an index into `_codes`. Versions that nobody read are left out.
+        A version is an index into `_code_by_version`. Those that nobody read are left out.
         """
         # Every write replaced the initial value of its key.
         txn, key = self._registers.effective_writes()
-        initial_version = index_in(self._codes, self._encode_version(key, NONE))
+        initial_version = index_in(self._code_by_version, self._encode_version(key, NONE))
 
         # If the system gave versions to writes, each also replaced the version before its own.
-        previous_txn, next_txn, entry = self._registers.consecutive_writes.T
-        versioned_key = self._registers.accesses.appends.key[entry]
-        previous_version = index_in(self._codes, self._encode_version(versioned_key, previous_txn))
+        previous_txn, next_txn, write_index = self._registers.consecutive_writes.T
+        versioned_key = self._registers.accesses.appends.key[write_index]
+        previous_version = index_in(
+            self._code_by_version, self._encode_version(versioned_key, previous_txn)
+        )
 
         # An update replaced the version that it read.
         writer = np.concatenate([self._reader[self._is_update], txn, next_txn])
         version = np.concatenate(
-            [self._version[self._is_update], initial_version, previous_version]
+            [self._version_by_read[self._is_update], initial_version, previous_version]
         )
         was_read = version >= 0
         return _sort_distinct_pairs(writer[was_read], version[was_read])

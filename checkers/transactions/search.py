@@ -56,7 +56,7 @@ _INITIAL = -1
 
 @dataclass(frozen=True, slots=True)
 class _Answer:
-    """The result of a search."""
+    """The result of a search. If both fields have their defaults, the search gave up."""
 
     has_order: bool = False
     """Whether an order was found, so that the level holds."""
@@ -133,6 +133,8 @@ class OrderSearch:
     A read whose value several transactions wrote is tried with each of them as its source. The
     caller must have ruled out the anomalies that a single read shows.
 
+    registers: the reads and writes as arrays (`accesses`), and the source of each read (`sources`).
+        A transaction is identified by its row in the history.
     required: the level that the history must satisfy. Its search gets the largest budget.
     has_time: whether the levels that depend on real-time order can be checked.
     """
@@ -146,14 +148,16 @@ class OrderSearch:
         # key. `_source_choices` covers the reads whose source is ambiguous.
         sure = np.flatnonzero(registers.sources.is_clear_first_access)
         columns = accesses.reads.txn[sure], accesses.reads.key[sure], registers.sources.writer[sure]
-        self._reads = np.stack(columns, 1)
+        self._sure_reads = np.stack(columns, 1)
+        """One row [reader, key, source] for each of these reads."""
         self._source_choices = self._list_source_choices()
         self._version_pairs = registers.consecutive_writes[:, :2]
         """Pairs of transactions that wrote consecutive versions of a key, as the system says."""
         self._times = compute_positions(accesses.history)
+        """When each transaction began, and when it ended (`OPEN` if its outcome is unknown)."""
         self._answers: dict[str, _Answer] = {}
         """By level, the cached result of `_decide`."""
-        self._work = 0
+        self._work_left = 0
         """What is left of the current search's budget."""
 
     def has_strongest_order(self) -> bool:
@@ -191,13 +195,14 @@ class OrderSearch:
         """Search for an order of all transactions at a level, with a fresh budget."""
         if level not in self._answers:
             size = len(self._registers.accesses.history)
-            self._work = WORK + size * (WORK_EACH if level == self._required else OTHER_WORK_EACH)
-            self._answers[level] = self._search(ORDERS[level], np.arange(size), self._reads)
+            work_each = WORK_EACH if level == self._required else OTHER_WORK_EACH
+            self._work_left = WORK + size * work_each
+            self._answers[level] = self._search(ORDERS[level], np.arange(size), self._sure_reads)
         return self._answers[level]
 
     def _minimize_anomaly(self, stuck: frozenset[int], order: Order) -> Anomaly:
         """Return the anomaly with as few of these transactions as possible."""
-        reads = self._reads[np.isin(self._reads[:, _READER], [*stuck])]
+        reads = self._sure_reads[np.isin(self._sure_reads[:, _READER], [*stuck])]
 
         def without(current: tuple[int, ...], removed: range) -> tuple[int, ...] | None:
             """Drop the positions `removed`; return the transactions still stuck, or None."""
@@ -205,8 +210,10 @@ class OrderSearch:
             still_stuck = self._search(order, rest, reads).stuck
             return tuple(sorted(still_stuck)) if still_stuck else None
 
-        self._work = WORK
-        txns = sorted(set(reduced(sorted(stuck), without, lambda: self._work > 0)))
+        self._work_left = WORK
+
+        # `reduced` is delta debugging: it tries `without` on ever smaller ranges.
+        txns = sorted(set(reduced(sorted(stuck), without, lambda: self._work_left > 0)))
         kind = "snapshot" if order.are_snapshots else "serial"
         kept = f" that keeps {order.kept} order" if order.kept else ""
         suffix = f"-{order.kept}" if order.kept else ""
@@ -237,14 +244,16 @@ class OrderSearch:
             was_read = np.isin(among, reads[:, _SOURCE])
             txns = among[self._registers.accesses.committed[among] | was_read]
 
+            # The search returns the steps that have no order, or None if it finds an order. All
+            # choices of sources share one budget, so carry over what it has left.
             steps, goals = self._build_steps(order, txns, reads)
-            search = SerialOrder(steps, self._work - _SET_UP_WORK - len(txns))
+            search = SerialOrder(steps, self._work_left - _SET_UP_WORK - len(txns))
             try:
                 stuck_steps = search.find_refutation(goals)
             except GaveUpError:
                 return _GAVE_UP
             finally:
-                self._work = search.work
+                self._work_left = search.work
             if stuck_steps is None:
                 return _HAS_ORDER
             stuck.update(txns[np.array([*stuck_steps]) // order.steps_per_txn].tolist())
@@ -256,6 +265,9 @@ class OrderSearch:
         """Return the readers that prove that stuck transactions of unknown outcome took effect.
 
         Each such transaction gets one reader, unless one of its readers is stuck itself.
+
+        Without that reader, the reported transactions alone might show no anomaly, because the
+        writer could simply have been aborted.
         """
         source = reads[:, _SOURCE]
         needs_witness = np.isin(source, stuck) & ~self._registers.accesses.committed[source]
@@ -287,6 +299,8 @@ class OrderSearch:
             begun = np.zeros(step.initial, np.int64)
             ended = np.full(step.initial, OPEN)
 
+        # The first four lists are indexed by step, and the last three by value. `SerialOrder`
+        # expects the readers of a value with the latest start first.
         initial_time = -1
         steps = Steps(
             begun=[*begun.tolist(), initial_time],
@@ -304,7 +318,17 @@ class OrderSearch:
     def _number_values(
         self, order: Order, txns: Integers, reads: Integers, step: _StepNumbers
     ) -> _Values:
-        """Number the keys and values of sorted transactions, with locks if they have snapshots."""
+        """Number the keys and values of sorted transactions, with locks if they have snapshots.
+
+        For example, with snapshots, one transaction (steps 0 and 1) writes x, and another (steps 2
+        and 3) reads that value:
+
+            value  key            written by step  read by step
+            0      0 (x)          4 (initial)
+            1      1 (lock of x)  4 (initial)
+            2      0              1                2
+            3      1              0                1
+        """
         writer, written_key = self._registers.list_written_keys(txns)
         keys, key_numbers = np.unique(np.append(written_key, reads[:, _KEY]), return_inverse=True)
         write_key, read_key = np.split(key_numbers, [len(writer)])

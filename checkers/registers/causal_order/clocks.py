@@ -1,7 +1,7 @@
 """Vector clocks that say how much of each session precedes an operation.
 
 The order is that of Bouajjani, Enea, Guerraoui and Hamza 2017. An *entry* is the index of an
-operation in `Accesses`.
+operation in the arrays that describe the history.
 
 An operation with an unknown outcome may take effect after later operations of its session. Such an
 entry is *detached*: it follows the earlier entries of its session, but precedes only those that saw
@@ -18,10 +18,6 @@ For example, session 0 writes 1 and 2, and session 1 reads 2 and then writes 3:
 
 A clock is stored only where a session learns something from another chain. The entries in between
 share it, which keeps the time linear in the number of operations.
-
-Each such point is an *event*, in which a *target* (the read of 2) merges the clock of a *source*
-(write(2)) into the clock that it had from its *previous* event. Events are numbered from 1, so
-event n is at index n - 1 of the arrays of `Events`. `Program` has the order within each session.
 """
 
 from __future__ import annotations
@@ -91,6 +87,8 @@ class Clocks:
 def compute_clocks(program: Program, target: Integers, source: Integers, hint: Integers) -> Clocks:
     """Return the clocks of program order together with the edges "source precedes target".
 
+    program: for each entry its `session`, its `position` there, and whether it is `detached`.
+
     hint: a sort key for each entry, which decides the order of processing. The computation is
     fastest if every entry sorts after the entries that precede it.
 
@@ -133,8 +131,16 @@ def _find_useful_edges(program: Program, target: Integers, source: Integers) -> 
 class _ClockBuilder:
     """Computes the clock of each event, after those of the two events that it depends on.
 
-    These are its previous event, and the event that produced the clock of its source. `run`
-    computes the clocks, and `build` returns them.
+    In an *event*, an entry (the *target*) learns of another (the *source*), as a read learns of the
+    write whose value it returned. The new clock is the maximum of two others: the one that the
+    target had from its *previous* event, and that of the source. A detached entry also has a first
+    event with the source `NONE`, in which it branches off its session.
+
+    Event 0 is `START_EVENT`, whose clock is all zeros. Event n is at index n - 1 of
+    `events.target`, `events.source` and `events.previous`. `events.last_by_entry` has the event
+    that produces the final clock of each entry.
+
+    `run` computes the clocks, and `build` returns them.
     """
 
     def __init__(self, program: Program, events: Events) -> None:
@@ -216,6 +222,7 @@ class _ClockBuilder:
                 event_rows[event] = previous_row
                 continue
 
+            # Store the maximum of both clocks in a new row, and count the source itself in it.
             view = rows[used]
             views.append(view)
             maximum(views[previous_row], views[source_row], out=view)

@@ -1,20 +1,19 @@
 """Group the operations of registers by kind and by value, for the check in `register_route`.
 
-Everything is stored in parallel arrays. A *row* is the index of an operation in the history, and
-keys and values are replaced by integers. The terms are:
+A *cluster* is the operation that set a value (its *setter*), together with those that saw the value
+and did not change it (its *observers*). If the value was set only once, these operations must be
+adjacent in any linearization. So the check can order whole clusters instead of operations: one must
+precede another if its first end is before the other's last start.
 
-- *cell*: one value of one key, as an integer.
-- *cluster*: the operation that set a value, together with the operations that saw it.
-- *swap*: a compare-and-set that was applied, or may have been. It *takes* the value that it
-  expected.
-- *refusal*: a compare-and-set that was not applied, because it found another value than it
-  expected. Operations that had the outcome `fail` are called *failed* here.
-- *setter*: a write, or a swap that changes the value. Such a swap is also called a *taker*.
-- *observer*: an operation that saw a value and did not change it.
+A compare-and-set that changes the value is a *taker*: it *takes* the value that it expected, so its
+cluster must directly follow that value's cluster. For example:
 
-For example, write(1), a read of 1 and cas(1, 2) form two clusters. The write and the read are the
-cluster of 1. The compare-and-set starts the cluster of 2, and takes that of 1.
+    operation  start  end  role              cluster  first_end  last_start
+    write(1)   1      2    setter            0        2          3
+    read 1     3      4    observer          0
+    cas(1, 2)  5      6    setter, taker     1        6          5
 
+Everything is stored in parallel arrays, in which keys and values are replaced by integers.
 `group_by_kind` sorts the rows into `RowsByKind`, and `build_clusters` turns these into `Clusters`.
 Clusters are numbered in this order: those of writes, those of takers, and those of initial values.
 """
@@ -44,6 +43,9 @@ class RowsByKind:
     """The rows of a history by kind.
 
     reads, writes, swaps, refusals: rows, with the numbers of their values in parallel arrays.
+
+    A *swap* is a compare-and-set that was applied, or may have been. A *refusal* is one that found
+    another value than it expected. Operations with the outcome `fail` are called *failed* here.
     """
 
     key: Integers
@@ -56,7 +58,6 @@ class RowsByKind:
     writes: Integers
     write_value: Integers
     swaps: Integers
-    """Compare-and-sets that were applied, or may have been."""
     swap_old: Integers
     swap_new: Integers
     refusals: Integers
@@ -93,7 +94,7 @@ def group_by_kind(history: History, model: Model, initial: Value) -> RowsByKind:
     is_refusal = ~values.malformed & ~may_be_applied[cas_rows]
 
     key, key_count = number_column(history.key)
-    silent = {
+    is_unused_by_reason = {
         "failed": ~not_failed,
         "reads of unknown outcome": is_read & pending,
         "refused reads": is_read & ~may_be_applied,
@@ -117,7 +118,9 @@ def group_by_kind(history: History, model: Model, initial: Value) -> RowsByKind:
         ),
         initial=values.initial,
         value_limit=values.limit,
-        unused_rows_by_reason={why: np.flatnonzero(mask) for why, mask in silent.items()},
+        unused_rows_by_reason={
+            why: np.flatnonzero(mask) for why, mask in is_unused_by_reason.items()
+        },
     )
 
 
@@ -200,7 +203,11 @@ class Clusters:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Roles:
-    """The setters and observers of a history, and the cells that they use."""
+    """The setters and observers of a history, and the cells that they use.
+
+    A *cell* is one integer for a pair of a key and a value, so that x=1 and y=1 differ. Setters are
+    listed in the order of their clusters, so the index of a setter is the number of its cluster.
+    """
 
     setter_rows: Integers
     takers: slice
@@ -225,6 +232,8 @@ def build_clusters(parts: RowsByKind, windows: KeyWindows) -> Clusters:
     is_cell_seen = _find_seen_cells(roles)
     cluster_by_cell = _map_cells_to_clusters(roles)
 
+    # A setter with an unknown outcome (a pending one) must have happened if its value was seen. The
+    # clusters of the initial values, one for each key, are always relevant.
     certainly_happened = ~roles.is_setter_pending | is_cell_seen[roles.cell_by_setter]
     is_relevant = np.concatenate([certainly_happened, np.ones(parts.key_count, np.bool_)])
 
@@ -341,7 +350,9 @@ def _count_origins(roles: _Roles, set_cells: Integers) -> Integers:
 def number_cells(
     parts: RowsByKind, *groups: tuple[Integers, Integers]
 ) -> tuple[Sequence[Integers], int]:
-    """Turn values into cells. Each group is an array of rows with an array of their values.
+    """Turn values into cells, which are integers for pairs of a key and a value.
+
+    Each group is an array of rows with an array of their values.
 
     Returns a list of arrays, and an upper bound on the cells. The list has the cells of each group,
     and at its end the cell of each key's initial value.
