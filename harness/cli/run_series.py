@@ -60,12 +60,15 @@ _AwaitRun = Callable[[ExitStack], _Performed | _Lost]
 
 @dataclass(frozen=True, slots=True)
 class RunSeries:
-    """The options of `run` that apply to each run. repeated: the run that is replayed."""
+    """The options of `run` that apply to each run."""
 
     store: Path
     keeping: Keeping
+    """What is preserved of an invalid run: the nodes' data, and with `--keep` the hosts."""
     repeated: RepeatedRun | None
+    """The stored run that is being replayed, with which each result is compared."""
     repetitions: int | None
+    """How often an invalid run is repeated to compare its traces; None for the default."""
     stop_on_violation: bool
     debug: bool = False
 
@@ -119,9 +122,12 @@ class RunSeries:
                 if has_error_in_plugin and len(runs) > 1:
                     results.finish()
                     return worst_code([code_after_mistake(shown), *error_codes])
-                if is_interrupted or result.refused:
+                has_usage_error = result.refused
+                if is_interrupted or has_usage_error:
                     break
 
+                # With `--attach`, all runs test the same running service, so each run must leave it
+                # fit for the next.
                 is_last = await_run is runs[-1]
                 why_not_recovered = None if is_last else detect_unfit_service(result)
                 if why_not_recovered is not None:
@@ -193,10 +199,14 @@ class RunSeries:
         # Normally a run reuses the hosts that the previous one has left. With `--keep` it needs its
         # own, since they may stay up until `splitbrain cleanup`.
         reused_hosts = None
-        if self.keeping.hold_s is None:
-            prepared, reused_hosts = move_to_kept_hosts(prepared)
-        else:
+        has_keep_option = self.keeping.hold_s is not None
+        if has_keep_option:
             release_hosts()
+        else:
+            prepared, reused_hosts = move_to_kept_hosts(prepared)
+
+        # Wrap the reused or new hosts, so that they stay up until the run has been judged and their
+        # data copied. The wrapper is None if nothing is to be preserved, as in the simulator.
         hosts = host_stack.enter_context(
             self.keeping.hosts(prepared.experiment.cluster, reused_hosts)
         )

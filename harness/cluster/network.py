@@ -67,6 +67,7 @@ class AgentNetwork(Network):
         self._rejections = _Rejections(host, node_addresses)
         self._can_reject = False
         self._partitions: set[str] = set()
+        """The layers of the partitions that `unwatched` has not been asked about yet."""
         self._packets = _Packets(host, node_addresses)
         self._packets.nodes = tuple(addresses)
         self._packets.is_up = is_up
@@ -91,6 +92,7 @@ class AgentNetwork(Network):
 
     @override
     def cannot_reject(self) -> str | None:
+        """Return why some node cannot make its sends fail at once; None if all can."""
         if self._can_reject:  # asking again would delay each partition
             return None
         reason = self._rejections.cannot_reject(self._packets.nodes)
@@ -98,6 +100,7 @@ class AgentNetwork(Network):
         return reason
 
     def cannot_shape(self) -> str | None:
+        """Return why some node cannot shape packets; None if all can."""
         return self._packets.cannot_shape()
 
     def shape(self, layer: str, faults: PacketFaults) -> Value:
@@ -129,13 +132,26 @@ class AgentNetwork(Network):
         self._holds.heal(layer)
 
     def apply_again(self, node: str) -> None:
+        """Restore the faults of a node that has rebooted. Its held connections have ended."""
         self._cuts.apply_again(node)
         self._rejections.apply_again(node)
         self._packets.apply_again(node)
 
 
 class _PeerFacet(HostFacet[T]):
-    """A facet that acts on what nodes send to each other, by any of their addresses."""
+    """A facet that acts on what nodes send to each other, by any of their addresses.
+
+    T is what a layer does to one node, such as the set of peers that it drops. The inherited
+    `apply_layer(layer, {node: T})` stores that, calls `_apply` for each node, and returns their
+    proofs. `_apply` reads its T back as `self._layers.on(node)[layer]`, and sends a command to the
+    agent with `ask`. `apply_again` repeats this after a reboot. `kind` names the module of the
+    agent that heals the layer.
+
+    `_node_addresses.learn({receiver: senders})` asks these nodes for their further addresses, and
+    probes them. Afterwards `of_peers` lists the further addresses of some peers, and
+    `reachable(sender, receiver)` only those that answered. With `is_whole=False` a partition may be
+    active, so a pair of nodes without any answer is probed again next time.
+    """
 
     def __init__(self, host: Callable[[str], AgentChannel], node_addresses: NodeAddresses) -> None:
         super().__init__(host, node_addresses.main)
@@ -161,8 +177,6 @@ class _Cuts(_PeerFacet[frozenset[str]]):
         peers_by_victim = {victim: peers for victim, peers in peers_by_victim.items() if peers}
         with self._lock:
             has_active_partition = bool(list(self._layers))
-            # `is_whole` says that the network is not partitioned. Only then does an unanswered
-            # probe show that an address is unreachable, so that it need not be probed again.
             self._node_addresses.learn(peers_by_victim, is_whole=not has_active_partition)
             proof = self.apply_layer(layer, peers_by_victim)
         self._probe(peers_by_victim)
@@ -190,6 +204,9 @@ class _Cuts(_PeerFacet[frozenset[str]]):
         peers = sorted(self._layers.on(node)[layer])
         addresses: list[Value] = [self._addresses[peer] for peer in peers]
         addresses += self._node_addresses.of_peers(node, peers)
+
+        # The clients share their network with the controller, whose own connections must not be
+        # cut. So their rule also names the address to which the packets go.
         destination = {"to": self._addresses[node]} if node == CLIENTS else {}
         answer = ask(
             self._host(node), "cut", {"layer": layer, "addresses": addresses, **destination}
@@ -207,13 +224,13 @@ class _Cuts(_PeerFacet[frozenset[str]]):
                 addresses = (self._addresses[victim], *self._node_addresses.reachable(peer, victim))
                 targets_by_peer.setdefault(peer, []).extend(addresses)
 
-        def act(peer: str) -> None:
+        def send_probes(peer: str) -> None:
             with contextlib.suppress(RemoteError):
                 ask(
                     self._host(peer), "probe", {"addresses": targets_by_peer[peer]}, timeout_s=ASK_S
                 )
 
-        on_nodes(targets_by_peer, act)
+        on_nodes(targets_by_peer, send_probes)
 
 
 class _Rejections(_PeerFacet[Sequence[str]]):
@@ -332,6 +349,9 @@ class _Packets(_ProxyFacet[Mapping[str, PacketFault]]):
             address: asdict(faults[peer]) for address, peer in peer_by_address.items()
         }
         answer = ask(self._host(node), "shape", {"layer": layer, "faults": request})
+
+        # The agent names the network device by which each address is now routed. Every peer's main
+        # address must have one.
         devices = answer["devices"]
         if not set(peer_by_main_address) <= set(devices):
             raise RemoteError(node, ("shape",), reason=f"its packets take {devices} instead")

@@ -1,6 +1,7 @@
 """Adds single steps to a scenario: the part that all writers of scenarios share.
 
-Nothing here acts on a cluster: a run plays the steps later.
+Nothing here acts on a cluster: a run plays the steps later. For example, calling `inject_and_wait`,
+`sleep` and `heal_and_wait` collects the steps `Inject`, `AwaitFault`, `Sleep` and `Heal`.
 """
 
 from __future__ import annotations
@@ -63,9 +64,11 @@ class StepWriter:
 
     situation: Situation
     kind: FaultKind
+    """A nemesis, such as `kill`. If the system has roles, it is limited to the nodes of one."""
     all_kinds: Sequence[FaultKind]
     """All kinds of fault that the run may use. They serve to bring about the required state."""
     times: Times
+    """How long the system is expected to need for a failover and for a restart."""
     is_heavy: bool
     """Whether clients send at the cluster's full rate."""
     rng: Keyed
@@ -95,8 +98,8 @@ class StepWriter:
 
         Raises: ContractError if the nemesis draws no fault.
         """
-        # A random draw may yield no fault that hits `who`. Fall back on seed 0 then: `kind.victims`
-        # lists those values of `who` for which that seed yields a fault.
+        # A random draw may yield no fault that hits `who`. The seed 0 is the fallback, because the
+        # planner has used that seed to learn at which nodes the kind can be aimed.
         drawn = kind.draw_fault_for(who, self.next_rng()) or kind.draw_fault_for(who, Keyed.of(0))
         if drawn is None:
             raise ContractError(
@@ -105,15 +108,13 @@ class StepWriter:
 
         params = drawn.params if params is None else params
         fault = self.begin_fault(kind, target or drawn.target, params)
-        self.steps.append(
-            AwaitFault(fault, self.get_injection_timeout_s(kind) + self.times.failover_s)
-        )
+
+        # The fault may have to wait for a new leader before it can be injected.
+        timeout_s = self.get_injection_timeout_s(kind) + self.times.failover_s
+        self.steps.append(AwaitFault(fault, timeout_s))
 
         has_default_parameters = not params
-        # `kind.effect` is the label of the kind's most severe effect, whereas
-        # `kind.effects` has all of its effects.
-        silences_by_default = kind.effect == PARTITION or Effect.HOLDS_DOWN in kind.effects
-        if has_default_parameters and silences_by_default:
+        if has_default_parameters and _silences_by_default(kind):
             self.silencing_faults.add(fault)
         return fault
 
@@ -149,10 +150,17 @@ class StepWriter:
         return self.rng.child(self._draws)
 
 
+def _silences_by_default(kind: FaultKind) -> bool:
+    """Return whether a kind cuts its nodes off, or keeps their daemons down or paused."""
+    # `effect` is the label of the kind's most severe effect, whereas `effects` has all of them.
+    return kind.effect == PARTITION or Effect.HOLDS_DOWN in kind.effects
+
+
 def get_outage_parameters(kind: FaultKind) -> Mapping[str, Value] | None:
     """Return the `params` for `inject_and_wait` that take a node out altogether.
 
-    For a nemesis that implements `aimed`, the result is {}, which selects its default parameters.
-    For any other it is None, which lets `inject_and_wait` draw the parameters.
+    A nemesis may define the optional method `aimed`, which draws parameters for a target that a
+    hunt has chosen. For such a nemesis the result is {}: its defaults replace that draw. For any
+    other it is None, which keeps the drawn parameters.
     """
     return {} if implemented(kind.nemesis.aimed) else None

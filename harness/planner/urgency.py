@@ -1,7 +1,9 @@
 """Writes scenarios for the situations that are furthest behind their shares.
 
-A situation's *weight* is its wanted share of all scenarios. The most *urgent* situation has the
-fewest tries for its weight. `drafter.write` counts a try, and so makes a situation less urgent.
+A hunt should try each situation, such as a crash of a newly elected leader, in proportion to its
+*weight*. `Weighted` maps situations to their weights. The most *urgent* one has the fewest tries
+for its weight: 3 tries at weight 4 come before 1 try at weight 1. `drafter.write` writes a scenario
+and counts the try, which makes its situation less urgent.
 
 The argument `number` of a random draw only labels it, so that draws from one `rng` are independent.
 """
@@ -10,7 +12,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from splitbrain.core.scenario import Scenario
 from splitbrain.planner.drafter import Drafter
@@ -23,6 +25,13 @@ from splitbrain.planner.trap_writer import is_write_under_load
 LEAST_HEAD_START = 0.3
 """A random number between this and 1 is added to each count, so that runs differ. With a minimum of
 0, short hunts would often begin with situations of low weight."""
+
+_STATES_WITH_LONG_SCENARIOS = (
+    State.FAR_BEHIND,  # a node misses thousands of writes
+    State.IDLE,  # no client reaches a node for a long time
+    State.REPEATED,  # a node crashes each time the system serves again
+    State.OVERLAPPING,  # crashes, pauses and network faults overlap
+)
 
 
 def write_most_urgent(
@@ -61,14 +70,16 @@ def _write_by_urgency(run: RunContext, drafter: Drafter, weighted: Weighted) -> 
 
 
 def _choose_kind(run: RunContext, drafter: Drafter, situation: Situation) -> FaultKind:
-    """Return a kind that has not come yet; else the simplest or the rarest, by equal chance.
+    """Choose the kind of fault for a situation, which names only an effect such as a crash.
 
-    The simplest kind, such as `kill` for a crash, is listed first. Long scenarios always use it.
+    Long scenarios use the simplest kind, such as `kill`, which is listed first. Others use a kind
+    that was never tried, or else the simplest or the least tried one, by equal chance.
     """
     kinds = [kind for kind in run.kinds if can_bring_about(kind, situation)]
     if situation.state is State.CHAIN:
+        # Several leaders must fail in a row, so the kind must hit a chosen node at once.
         return select_simplest_kinds(kinds, situation.effect)[0]
-    if situation.state in (State.FAR_BEHIND, State.IDLE, State.REPEATED, State.OVERLAPPING):
+    if situation.state in _STATES_WITH_LONG_SCENARIOS:
         return kinds[0]
 
     rarest = min(kinds, key=lambda kind: drafter.tries.by_kind[kind.name])
@@ -83,18 +94,26 @@ def _split_into_groups(run: RunContext, weighted: Weighted) -> Sequence[Weighted
     On a single node, quick crashes form a group, so that the run does not only wait for rare
     file operations. If the system never has more nodes, disk errors form another.
     """
-    if run.has_peers and not run.profile.uses_one_node:
+    is_always_single = not run.has_peers
+    if not (is_always_single or run.profile.uses_one_node):
         return (weighted,)
-    disks = {key: weighted[key] for key in weighted if key.effect == DISK and not run.has_peers}
-    quick = {key: weight for key, weight in weighted.items() if _is_quick_crash(run, key)}
-    others = {key: weight for key, weight in weighted.items() if key not in disks | quick}
+
+    def select(is_wanted: Callable[[Situation], bool]) -> dict[Situation, float]:
+        return {situation: weighted[situation] for situation in weighted if is_wanted(situation)}
+
+    disks = select(lambda situation: is_always_single and situation.effect == DISK)
+    quick = select(lambda situation: _is_quick_crash(run, situation))
+    others = select(lambda situation: situation not in disks | quick)
     return [group for group in (disks, quick, others) if group]
 
 
 def _is_quick_crash(run: RunContext, situation: Situation) -> bool:
     """Return whether a situation is a plain power cut, or a crash at a very frequent write."""
     if situation.state is not State.AT_FILE:
-        return situation.effect == POWER_CUT and situation.state is State.SERVING
+        comes_alone = situation.state is State.SERVING
+        return situation.effect == POWER_CUT and comes_alone
+
+    # The crash waits until a daemon performs a certain file operation.
     operation = run.list_file_operations(situation)[0]
-    is_constant = run.times.estimate_interval_s(operation) <= CONSTANT_S
-    return is_constant and is_write_under_load(operation, has_peers=run.has_peers)
+    is_frequent = run.times.estimate_interval_s(operation) <= CONSTANT_S
+    return is_frequent and is_write_under_load(operation, has_peers=run.has_peers)

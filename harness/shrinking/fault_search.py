@@ -5,20 +5,15 @@ removing everything and believes each answer, would use up the time before it ha
 This search begins with the likeliest answer instead: the situation just before the anomaly, alone.
 If that passes it adds earlier faults, or repeats them. The smallest candidate that has failed is
 the best one. Smaller ones are derived from it, and each is run once before any is run again.
-Pauses of threads are narrowed in the same way, to the places that `place_search` proposes.
+Pauses of threads are narrowed in the same way, to fewer *places* (source lines or system calls).
 
 The last part of the time goes to the *experiment*. It compares runs of the best candidate with runs
 of the same load without faults, to see whether the failure needs the faults at all.
 
-Terms in this module:
-
-- A candidate is a subset of the stored run's faults (`excerpts.py`). `_Size` defines "smaller".
-- The suspects are the faults before the anomaly. A situation is a suspect with the faults that came
-  together with it.
-- The openers are the candidates that are tried until the failure has been reproduced once.
-- A place is a source line or system call at which a thread is paused. A rival is the best candidate
-  with other places, which may show the race more often.
-- A tally counts a candidate's runs, and how many of them failed.
+A *candidate* is a subset of the stored run's faults. For example, take a run with a short pause,
+then a partition, and a kill during that partition, just before the anomaly. All three are
+*suspects*, and the kill and the partition form one *situation*, since they came together. The first
+candidate has these two. If it fails, the kill alone and the partition alone are tried next.
 """
 
 from __future__ import annotations
@@ -77,11 +72,15 @@ class _Size(NamedTuple):
     """The key by which candidates are compared, with the most important field first."""
 
     injections: int
+    """The number of faults times the candidate's `rounds`, which says how often they are
+    repeated."""
     faults: int
     places: float
     """Infinite if threads may be paused anywhere."""
     restarts_machines: bool
+    """False if the candidate's `only_kills` replaces all such faults by kills of the daemons."""
     starts_late: bool
+    """Whether the faults start as late as in the stored run (`is_late`), instead of early."""
 
 
 @dataclass(slots=True)
@@ -91,7 +90,7 @@ class Tried:
     candidate: Candidate
     plan: Plan
     attempt: Attempt | None = None
-    """None while it is under way."""
+    """What the run has shown about the failure; None while it is under way."""
 
 
 @dataclass(kw_only=True)
@@ -99,11 +98,13 @@ class FaultSearch:
     """The search for one failure. Call `run`, and then read `best` and the tallies."""
 
     excerpts: Excerpts
+    """Turns candidates into plans. Its `lives` are the faults of the stored run, by id."""
     suspects: Sequence[str]
     """The ids of the faults before the anomaly, the likeliest first."""
     places: Sequence[str] = ()
     """The places at which threads were paused before the anomaly, the likeliest first."""
     attempts: Attempts
+    """Performs the runs, up to `width` at a time, and keeps the time limit."""
     say: Callable[[str], None] = lambda _: None
     discard: Callable[[Attempt], None] = lambda _: None
     """Gets each run whose files are not needed."""
@@ -135,6 +136,7 @@ class FaultSearch:
         return [tried.attempt for tried in self._tried.values() if tried.attempt is not None]
 
     def tally(self, candidate: Candidate) -> Tally:
+        """Count the runs of a candidate that have a verdict, and how many of them failed."""
         return tally_of([tried.attempt for tried in self._get_runs(candidate) if tried.attempt])
 
     def has_ruled_out_less(self, runs: int) -> bool:
@@ -164,7 +166,8 @@ class FaultSearch:
         Once the failure has been reproduced, the priorities are:
 
         1. Smaller candidates, unless the remaining time is reserved for the experiment.
-        2. Each rival once, on the same condition.
+        2. Each *rival* once, on the same condition. A rival is the best candidate with its threads
+           paused at other places, which may show the race more often.
         3. The experiment.
         4. Smaller candidates again, the more often the rarer the failure is.
         5. The best candidate, if its failure rate is uncertain.
@@ -228,7 +231,10 @@ class FaultSearch:
         return self._least_tried([best, NO_FAULTS], MOST_EXPERIMENT_RUNS)
 
     def _next_opener(self) -> Candidate | None:
-        """Begin with the likeliest candidate, and then give each about the same time."""
+        """Choose an *opener*: a candidate to try while the failure has not been reproduced yet.
+
+        Begin with the likeliest, and then give each about the same time.
+        """
         openers = [*self._openers()]
         if not self._tried:
             return openers[0]
@@ -425,6 +431,7 @@ class FaultSearch:
         self.suspects = attempt.suspects
         self.places = attempt.places
         if tried.candidate.rounds > 1:
+            # A repeated fault has a new id in each round, but candidates use the original ids.
             self.suspects = [*dict.fromkeys(map(id_in_first_round, attempt.suspects))]
 
         # Stop the runs of other candidates that are no smaller than the new best one.

@@ -27,13 +27,20 @@ FIRST_PAUSE_S = 0.002
 
 
 class ServerSweep:
-    """The further attempts for one round of reads, which lasted from `from_ns` to `until_ns`."""
+    """The further attempts for one round of reads, which lasted from `from_ns` to `until_ns`.
+
+    As long as `needs_attempt` returns True, the caller waits for `pause_s` and then reads the keys
+    from `choose_keys`. Afterwards, `unread_servers` names the servers that still owe an answer.
+
+    bound_s: the recovery bound.
+    """
 
     def __init__(self, from_ns: int, until_ns: int, bound_s: float) -> None:
         self._from_ns = from_ns
         self._until_ns = until_ns
         self._longest_pause_s = bound_s / (FRUITLESS_ATTEMPTS / 2)
         self._progress = Progress(patience_s=bound_s)
+        """Remembers the lowest number of missing answers, and when it was reached."""
         self._order = random.Random(0)
         self._partly_read: Sequence[PartlyReadKey] = ()
         self._fruitless_attempts = 0
@@ -48,17 +55,25 @@ class ServerSweep:
         return min(FIRST_PAUSE_S * 2.0**self._fruitless_attempts, self._longest_pause_s)
 
     def needs_attempt(self, service: Service, now_s: float) -> bool:
-        """Look at the reads so far; return whether a server is unread and may still answer."""
+        """Look at the reads so far; return whether a server is unread and may still answer.
+
+        Call it once before each attempt, since it also counts the fruitless ones.
+
+        service: the operations of the run so far.
+        """
         self._partly_read = find_partly_read_keys(service, self._from_ns, self._until_ns)
         missing_answers = sum(len(key.unread_servers) for key in self._partly_read)
         if not missing_answers:
             return False
 
-        if self._progress.note_missing(missing_answers, now_s):
+        are_fewer_missing = self._progress.note_missing(missing_answers, now_s)
+        if are_fewer_missing:
             self._fruitless_attempts = 0
         else:
             self._fruitless_attempts += 1
-        return self._fruitless_attempts < FRUITLESS_ATTEMPTS or self._progress.is_draining(now_s)
+
+        has_progressed_within_bound = self._progress.is_draining(now_s)
+        return self._fruitless_attempts < FRUITLESS_ATTEMPTS or has_progressed_within_bound
 
     def choose_keys(self) -> Sequence[Value]:
         """Return the keys of the next attempt."""

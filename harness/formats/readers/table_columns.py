@@ -1,10 +1,16 @@
 """Makes events of the rows of a table, working on whole columns.
 
-`spreadsheet` defines what rows mean. This does the same for tables without errors, and raises
+This is a fast path for the reader `spreadsheet`, which defines what rows mean. It raises
 `IrregularTableError` for rare forms, such as notes between the rows or processes with names.
 
 A row is either one event, or a whole operation that becomes two events. For n operations, arrays
 of length 2n are built first: row r has its invocation at index r, and its completion at n + r.
+
+    process  f      value  start  end      events
+    0        write  5      10     30       invoke write 5 at 10, ok write 5 at 30
+    1        read   5      20     40       invoke read null at 20, ok read 5 at 40
+
+`build_events` is the entry point.
 """
 
 from __future__ import annotations
@@ -94,7 +100,7 @@ class TableColumns:
         return self.columns.get(name, build_blank_column(len(self)))
 
     def get_integers(self, name: str) -> IntegerColumn:
-        """Return a column that may have only integers."""
+        """Return a column that must hold integers, as `items` with a mask `present`."""
         column = self.get(name)
         if not isinstance(column, IntegerColumn):
             raise IrregularTableError
@@ -140,6 +146,7 @@ class _RowEvents:
     type: Types
     value: Column
     has_value: Booleans
+    """Whether the table states a value for the event. That value may be null."""
     time_ns: IntegerColumn
 
 
@@ -151,13 +158,15 @@ def number_processes(values: Sequence[Any]) -> IntegerColumn:
 
 def build_events(table: TableColumns, reader_state: ReaderState) -> EventTable:
     """Return the events of a table. Notes on it are added to `reader_state`."""
-    require_regular(table.map_words("f", lambda f: type(f) is str and f != f":{TRANSACTION}").all())
+    edn_transaction = f":{TRANSACTION}"
+    require_regular(table.map_words("f", lambda f: type(f) is str and f != edn_transaction).all())
     require_regular(
         table.map_words("applied", lambda flag: flag is None or type(flag) is bool).all()
     )
     has_operations = has_operation_columns(table.columns)
     events = _split_operations(table, reader_state) if has_operations else _read_events(table)
 
+    # The events of the nemesis, which have no process number, are only counted.
     event_table = EventTable()
     is_of_client = table.get_integers("process").present[events.row]
     event_table.nemesis_event_count = int(np.count_nonzero(~is_of_client))
@@ -176,6 +185,9 @@ def _read_events(table: TableColumns) -> _RowEvents:
     """Return the events of a table in which each row is one."""
     types = table.read_types("type", _INFO)
     values = table.get("value")
+
+    # A completion takes its value from `result` if that cell is filled. If its type is ok, the
+    # column `outcome` may name another one.
     if "result" in table.columns:
         results = table.get("result")
         values = _choose((types != _INVOKE) & _find_present(results), results, values)
@@ -208,7 +220,7 @@ def _split_operations(table: TableColumns, reader_state: ReaderState) -> _RowEve
     rows_by_start = order_by((start.items,))
     has_completion = end.present
     if not has_completion.all():
-        has_completion = has_completion | _find_followed(
+        has_completion = has_completion | _find_rows_with_successor(
             table.get_integers("process"), rows_by_start
         )
     types = np.concatenate([np.full(len(table), _INVOKE), np.where(end.present, outcomes, _INFO)])
@@ -237,7 +249,11 @@ def _interleave_events(rows: Integers, has_completion: Booleans) -> Integers:
 
 
 def _read_outcomes(table: TableColumns) -> Types:
-    """Return the outcome of each operation, and remove outcomes from the column `result`."""
+    """Return the outcome of each operation, and remove outcomes from the column `result`.
+
+    Usually the column `outcome` or `type` names it. Without either, an operation is ok unless it
+    has an error, which makes its outcome unknown.
+    """
     if _has_unusual_results(table):
         return _read_outcomes_cell_by_cell(table)
     for name in ("outcome", "type"):
@@ -273,30 +289,42 @@ def _has_unusual_results(table: TableColumns) -> bool:
 
 
 def _split_values(table: TableColumns, reader_state: ReaderState) -> tuple[Column, Booleans]:
-    """Return `value` and `has_value` of all invocations, followed by those of all completions."""
+    """Return `value` and `has_value` of all invocations, followed by those of all completions.
+
+    An invocation has the argument, and a completion the answer. They come from these columns:
+
+        operation                     argument  answer
+        read, in a table with result  value     result
+        read, in a table without      (null)    value
+        any other                     value     result if that cell is filled, or else value
+
+    Operations that only return something, such as dequeue, count as reads.
+    """
     is_read_like = table.is_function(*RESULT_ONLY_OPERATIONS)
 
-    # This matters only in a table without the column `value`. A write whose result is empty then
-    # has no value at all. It still counts as having one if there are ignored columns, one of which
-    # `--field` may name as the value, or if the user's own model or checker reads the history.
-    may_be_elsewhere = bool(reader_state.ignored_names) or reader_state.for_own_code
-    has_answer = np.full(len(table), may_be_elsewhere)
     if "result" in table.columns:
         arguments = table.get("value")
         results = table.get("result")
         answers = _choose(is_read_like | _find_present(results), results, arguments)
-        has_answer |= _find_present(answers) | ~table.is_function("write")
+        has_answer = _find_present(answers) | ~table.is_function("write")
     else:
         answers = table.get("value")
         arguments = _choose(is_read_like, build_blank_column(len(table)), answers)
+        has_answer = np.zeros(len(table), np.bool_)
 
+    # A missing answer may be in an ignored column, which `--field` can name as the value. And the
+    # user's own model or checker may not need one.
+    if reader_state.ignored_names or reader_state.for_own_code:
+        has_answer[:] = True
+
+    # Without the column `value`, only reads have their argument, since they need none.
     has_value = np.concatenate([is_read_like, has_answer])
     if "value" in table.columns:
         has_value[:] = True  # an empty cell in that column is the value null
     return join_values([arguments, answers]), has_value
 
 
-def _find_followed(process: IntegerColumn, order: Integers) -> Booleans:
+def _find_rows_with_successor(process: IntegerColumn, order: Integers) -> Booleans:
     """Return a mask of the rows that are not the last of their process in this order."""
     rows_backwards = order[::-1]
     _, first_occurrences = np.unique(process.codes().items[rows_backwards], return_index=True)

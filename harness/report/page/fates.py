@@ -88,6 +88,7 @@ class Values:
     row: Integers
     """The row of the operation."""
     key: Integers
+    """A number that stands for the key."""
     value: Column
 
 
@@ -156,7 +157,12 @@ def loss_text(result: RunResult) -> str | None:
 
 
 def writes_of(history: History, meanings: Meanings) -> Written | None:
-    """Return the writes of a history with the operations that returned them, if there are any."""
+    """Return the writes of a history with the operations that returned them, if there are any.
+
+    In the result, `row` and `first` have an entry for each written value: the row of its write, and
+    that of its first reader or `NEVER_READ`. `write` and `reader` have one for each time that a
+    value was returned: the index of the written value, and the row that returned it.
+    """
     # Give a user's operations the names of built-in ones, which the code below knows.
     names = [str(from_canonical(text)) for text in history.f.dictionary]
     usual = [_usual_name(meanings[name]) for name in names]
@@ -173,7 +179,8 @@ def writes_of(history: History, meanings: Meanings) -> Written | None:
         return None
 
     matched = _match_with_writes(history, written, returned)
-    if usual != names and not len(matched.reader):
+    has_renamed_functions = usual != names
+    if has_renamed_functions and not len(matched.reader):
         # A user's reads may return the values in a form of their own, in which none is recognized.
         return None
     return matched
@@ -206,7 +213,8 @@ def _match_with_writes(history: History, written: Values, returned: Values) -> W
     sort_keys = written_pair[readable_writes] * row_limit + written.row[readable_writes]
     order = np.argsort(sort_keys)
 
-    # From here on, each array has an entry for each returned value.
+    # From here on, each array has an entry for each returned value. Rows are sorted by their start,
+    # so the write must be below the first row that began after the reader had ended.
     first_later_row = np.searchsorted(history.invoke_index, history.complete_index[returned.row])
     position = _find_last_below(sort_keys[order], returned_pair * row_limit + first_later_row)
     if len(readable_writes):
@@ -214,6 +222,7 @@ def _match_with_writes(history: History, written: Values, returned: Values) -> W
     else:
         write = np.zeros(len(position), np.int64)  # placeholders, which `has_write` rules out
 
+    # If the pair has no such write, the search lands on a write of another pair, or on -1.
     has_write = (position >= 0) & (returned_pair != _NO_PAIR)
     has_same_pair = written_pair[write] == returned_pair
     is_own_write = written.row[write] == returned.row
@@ -275,6 +284,12 @@ def _look_up_pairs(code_by_pair: Integers, codes: Integers) -> Integers:
     return np.where(code_by_pair[nearest] == codes, nearest, _NO_PAIR)
 
 
+_Pick = Callable[[Value], Sequence[Value]]
+"""Returns some of the parts of a value."""
+_WHOLE_VALUE: Final = None
+"""Passed instead of a `_Pick` to use each value as it is, without splitting it."""
+
+
 def _collect_from_operations(history: History) -> tuple[Values, Values] | None:
     """Return the values that operations wrote, and those that they returned.
 
@@ -330,6 +345,8 @@ def _collect_from_transactions(history: History) -> tuple[Values, Values] | None
     steps = steps.compact()
     row_by_step = np.repeat(np.concatenate([with_result, without_result]), steps.count)
     key_by_step = steps.key.codes().items.astype(np.int64) + 1
+
+    # A step's value is in `steps.listed` if it is a list, and otherwise in `steps.scalar`.
     writes = np.flatnonzero(_is_any(steps.f, MICRO_WRITES) & ~steps.is_list)
     returned = []
     for part, is_list in ((steps.scalar, False), (steps.listed, True)):
@@ -355,12 +372,6 @@ def _concatenate(parts: Sequence[Values]) -> Values:
     )
 
 
-_Pick = Callable[[Value], Sequence[Value]]
-"""Returns some of the parts of a value."""
-_WHOLE_VALUE: Final = None
-"""Passed instead of a `_Pick` to use each value as it is, without splitting it."""
-
-
 def _pick_parts(column: Column, pick: _Pick | None) -> tuple[Integers, Column]:
     """Apply `pick` to each value; return the origins of all parts, and the parts.
 
@@ -371,9 +382,12 @@ def _pick_parts(column: Column, pick: _Pick | None) -> tuple[Integers, Column]:
     if pick is None or (isinstance(column, IntegerColumn) and pick is _pick_elements):
         return index, column
     if isinstance(column, RaggedColumn) and pick is _pick_elements:
+        # This column already stores its lists of integers end to end.
         items = column.items.astype(np.int64)
         count = np.diff(column.offsets)
         return np.repeat(index, count), IntegerColumn(items, np.ones(len(items), np.bool_))
+
+    # `codes.items` are indexes into a dictionary of distinct JSON texts, or -1 for null.
     codes = column.codes()
 
     # Pick from each distinct value only once, and repeat its parts wherever it occurs.

@@ -44,7 +44,13 @@ TEXT_LIMIT = 600
 
 
 class ScriptData:
-    """Collects and packs the data."""
+    """Collects and packs the data.
+
+    The `Account` has what was worked out from the run's evidence: its faults, the terms of its
+    leaders, its log lines, and the meanings of its operations. `_packed.numbers` and
+    `_packed.column` each store an array, and return the small JSON value by which the script finds
+    it.
+    """
 
     def __init__(self, result: RunResult, account: Account) -> None:
         self._account = account
@@ -74,6 +80,8 @@ class ScriptData:
         }
         if roles := recorded_roles(self._evidence.facts):
             about["roles"] = [[node, name] for name, role in roles.items() for node in role.nodes]
+
+        # The messages between nodes were not recorded, but the simulator could record them.
         if self._evidence.messages is None and is_simulated(self._result):
             about["canRecordMessages"] = True
         if history is not None and len(history):
@@ -85,12 +93,15 @@ class ScriptData:
 
     def _operations(self, history: History, anomalies: Sequence[Anomaly]) -> Mapping[str, Value]:
         """Return the columns of the operations, and the rows that prove each anomaly."""
+        # In a history without times, all operations have the same start.
         has_times = bool((history.start_ns != history.start_ns[0]).any()) or len(history) == 1
         start, durations = self._times(history) if has_times else _event_positions(history)
         order = np.argsort(start, kind="stable")
         row_by_invoke_index = {
             int(index): row for row, index in enumerate(history.invoke_index[order])
         }
+
+        # The fate of a write says whether it was read later, or was lost.
         fates = fates_of(self._result)
         columns = {
             name: self._packed.column(getattr(history, name).take(order))
@@ -136,7 +147,7 @@ class ScriptData:
 
     def _anomaly(self, anomaly: Anomaly, rows: Mapping[int, int]) -> Value:
         """Return the rows of the operations, and the trace records, that prove an anomaly."""
-        time = NodeTime(self._evidence)
+        time = NodeTime(self._evidence)  # converts a node's wall clock to the run's clock
         records: list[Value] = []
         for item in anomaly.evidence:
             match item:
@@ -150,6 +161,7 @@ class ScriptData:
         return {"rows": proof_rows, "records": records}
 
     def _fault(self, fault: FaultLife) -> Value:
+        """Describe a fault. It hit its nodes between "from" and "proved", and lasted until "to"."""
         return {
             "name": UNICODE.text(f"{fault.shown_kind} {fault.variant}".strip(), NAME_LIMIT),
             "nodes": list(fault.nodes),
@@ -159,6 +171,7 @@ class ScriptData:
         }
 
     def _term(self, term: Term) -> Value:
+        """Describe a period in which one node was the leader."""
         return {
             "node": UNICODE.text(term.node, NAME_LIMIT),
             "text": UNICODE.text(term.beginning.text),

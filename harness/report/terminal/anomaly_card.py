@@ -3,11 +3,14 @@
 A card is the block of a report about one anomaly. Some kinds of anomaly have a picture of their own
 (see `report/pictures`). The general drawings are a cycle of transactions, a timeline of operations,
 the longest legal order, and a table of other proof.
+
+The `Scene` has the run around the anomaly, and the terminal's width and characters (`glyphs`).
+`glyphs.text(text, n)` escapes a text from the run, and shortens it to n columns.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from rich.console import Group, RenderableType
@@ -35,6 +38,8 @@ PROSE_WIDTH = 100
 DRAWING_WIDTH = 130
 OPERATIONS_SHOWN_VERBOSE = 60
 
+_LEAST_TEXT_WIDTH = 8
+_MOST_REASON_LINES = 3
 _CYCLE_UNICODE = ("╭▸", "│ ", "╰──", "↓")
 _CYCLE_ASCII = ("+>", "| ", "+--", "v")
 
@@ -69,7 +74,7 @@ def card_drawings(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
     drawings: list[RenderableType] = []
     if picture := picture_of(scene.account, anomaly, scene.glyphs):
         lines = picture_lines(picture, scene.glyphs, max(LEAST_AREA, scene.width - INDENT))
-        drawings.append(Text("\n", no_wrap=True, overflow="crop").join(lines))
+        drawings.append(_join_unwrapped(lines))
     if scene.verbose or picture is None:
         drawings += _proof_drawings(anomaly, scene)
     return [part for drawing in drawings for part in ("", Indented(drawing))]
@@ -83,7 +88,7 @@ def _proof_drawings(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
         drawings.append(_timeline_with_remarks(anomaly, scene))
     if anomaly.order:
         lines = order_lines(anomaly.order, min(scene.width, DRAWING_WIDTH) - INDENT, scene.glyphs)
-        drawings.append(Text("\n", no_wrap=True, overflow="crop").join(lines))
+        drawings.append(_join_unwrapped(lines))
     if not scene.verbose:
         not_shown_elsewhere = (
             proof for proof in anomaly.evidence if not _is_dated_record(proof, scene)
@@ -95,6 +100,7 @@ def _proof_drawings(anomaly: Anomaly, scene: Scene) -> Sequence[RenderableType]:
 
 
 def _is_dated_record(proof: Value, scene: Scene) -> bool:
+    """Return whether a piece of proof is a record from a node's trace whose time is known."""
     is_record = isinstance(proof, dict) and "event" in proof
     return is_record and scene.account.records.span_of(proof) is not None
 
@@ -122,6 +128,11 @@ def minimal_card(minimal: MinimalHistory, scene: Scene) -> RenderableType:
     return Group(*parts, Segments([Segment(f"  {command}\n")]))
 
 
+def _join_unwrapped(lines: Iterable[Text]) -> Text:
+    """Join the lines of a drawing. Long ones are cropped, since wrapping would distort it."""
+    return Text("\n", no_wrap=True, overflow="crop").join(lines)
+
+
 def _head(name: str, colour: str, about: str) -> Text:
     return Text(name, style=f"bold {colour}").append(f"  {about}", "dim not bold default")
 
@@ -129,23 +140,30 @@ def _head(name: str, colour: str, about: str) -> Text:
 def _cycle(anomaly: Anomaly, glyphs: Glyphs, width: int) -> Text:
     """Draw the transactions of a cycle, one per line, with the reasons for their order between.
 
-    The last transaction is connected to the first.
+    The last transaction is connected to the first:
+
+        +> T1  (its reads and writes)
+        |    v why T1 precedes T2
+        |  T2  (its reads and writes)
+        +-- why T2 precedes T1
     """
     top, side, bottom, down = _CYCLE_ASCII if glyphs.ascii_only else _CYCLE_UNICODE
     lines: list[Text] = []
     for number, (index, reason) in enumerate(anomaly.cycle, start=1):
         name = f" T{index + 1}  "
-        cells = max(8, width - len(name) - 2)
+        cells = max(_LEAST_TEXT_WIDTH, width - len(name) - len(side))
         text = transaction_text(anomaly.operations[index], glyphs, cells, named_elements(anomaly))
         line = Text((side if lines else top), style="dim")
         lines.append(line.append(name, "bold not dim").append(text, "not dim"))
+
         is_last = number == len(anomaly.cycle)
         edge = f"{bottom} " if is_last else f"{side}   {down} "
-        first, *rest = glyphs.lines(reason, max(8, width - len(edge)), 3) or [""]
+        reason_width = max(_LEAST_TEXT_WIDTH, width - len(edge))
+        first, *rest = glyphs.lines(reason, reason_width, _MOST_REASON_LINES) or [""]
         lines.append(Text(edge, "dim").append(first, "cyan not dim"))
         continuation = " " * len(edge) if is_last else side.ljust(len(edge))
         lines += [Text(continuation, "dim").append(more, "cyan not dim") for more in rest]
-    return Text("\n", no_wrap=True, overflow="crop").join(lines)
+    return _join_unwrapped(lines)
 
 
 def _timeline(
@@ -160,7 +178,7 @@ def _timeline(
         origin_ns=scene.evidence.origin_ns,
         anomaly=anomaly,
     )
-    return Text("\n", no_wrap=True, overflow="crop").join(lines)
+    return _join_unwrapped(lines)
 
 
 def _timeline_with_remarks(anomaly: Anomaly, scene: Scene) -> RenderableType:

@@ -1,9 +1,12 @@
 """Hosts that outlast their run, so that they can be looked at once it is judged invalid.
 
-A run normally takes its hosts down before it is judged. `LingeringHosts` delays that. The run's
-calls of `entered` and `take_down` only put their cleanup on an exit stack. When the run has ended,
-its thread stays alive and executes the calls that `call_in_network` queues. `close` queues None,
-upon which the thread unwinds the stack and ends.
+A run normally takes its hosts down before it is judged. `LingeringHosts` wraps the hosts to delay
+that:
+
+1. `run_in_thread` starts the run, which calls `entered`, `bring_up`, `start`, `stop` and
+   `take_down`. Leaving the network and taking the hosts down are only put on an exit stack.
+2. When the run has ended, its thread stays alive and executes what `call_in_network` queues.
+3. `close` queues None, upon which the thread unwinds the stack and ends.
 """
 
 from __future__ import annotations
@@ -66,22 +69,27 @@ class LingeringHosts(RunHosts):
         return run_outcome
 
     def entered(self, cluster: Cluster) -> contextlib.AbstractContextManager[None]:
+        """Enter the cluster's network, and stay in it beyond the caller's `with` block."""
         self._delayed_cleanup.enter_context(cluster.entered())
         return contextlib.nullcontext()
 
     def bring_up(self, note: Callable[[str], None]) -> Specs | None:
+        """Make the hosts usable. Return the system's daemons if they are running already."""
         return self._hosts.bring_up(note)
 
     def start(self, specs: Specs) -> Mapping[str, float] | None:
         return self._hosts.start(specs)
 
     def stop(self, cluster: Cluster, specs: Specs) -> None:
+        """Note that the run is about to collect evidence, and stop the daemons unless they stay."""
         self.specs = specs
         if not self._keeps_daemons:
             cluster.stop()
 
     def take_down(self, clean: CleanEnd | None) -> None:
-        if self.specs is None:
+        """Remove the hosts or hand them back. clean: None if anything went wrong in the run."""
+        has_ended_early = self.specs is None
+        if has_ended_early:
             self._hosts.take_down(clean)
         else:
             self._delayed_cleanup.callback(self._hosts.take_down, clean)
@@ -89,6 +97,7 @@ class LingeringHosts(RunHosts):
     def call_in_network(self, act: Callable[[], T]) -> Future[T]:
         """Call a function in a new thread that can reach the nodes."""
         # A thread inherits the network of its creator, so the run's thread has to start it.
+        # `started` carries the future of the new thread back to this one.
         started: Future[Future[T]] = Future()
         self._calls.put(lambda: started.set_result(in_background(act, "inside")))
         return started.result()

@@ -1,9 +1,12 @@
 """Decides which reads of sets and counters in a file were made after the system had settled.
 
 An eventually consistent system may return old data during the load, but not in these final reads.
-Jepsen marks them with `:final? true`. Jepsen's text log omits that field. For such a log, the marks
-are taken from the history.edn in the same folder. Failing that, the last read of each session
-counts as final.
+There are three ways to find them, each of which returns a mask over the rows of the history:
+
+- `marked_reads`: Jepsen marks them with `:final? true`.
+- `read_marks_from_sibling_edn`: Jepsen's text log omits that field, but the history.edn in the
+  same folder has it.
+- `last_reads`: without marks, the last read of each session may be taken as final.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from pathlib import Path
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.clusters import number_column
-from splitbrain.checkers.shared.final_reads import FACT
+from splitbrain.checkers.shared.final_reads import FACT as FINAL_READS_FACT
 from splitbrain.core.columns import Booleans, order_by
 from splitbrain.core.errors import UsageError
 from splitbrain.core.history import History
@@ -35,7 +38,7 @@ _MARK_FIELDS = ("final?", "final")
 _MARK_IN_TEXT = re.compile(rb'final\??"?\s*:?\s*true')
 _LONG_HISTORY = 20_000
 _RECOVERY = b"Waiting for recovery"
-"""What Maelstrom logs before the final reads."""
+"""What Maelstrom, a workbench built on Jepsen, logs before the final reads."""
 
 
 def marked_reads(file: Path, imported: Imported) -> Booleans | None:
@@ -63,10 +66,14 @@ def _count_marks(file: Path) -> int:
 
 
 def with_final_facts(file: Path, imported: Imported) -> Imported:
-    """Prepare a history for export: marks are not exported, so facts say that reads are final."""
+    """Prepare a history for export: marks are not exported, so facts say that reads are final.
+
+    The facts declare that the system had settled, and that the read with which each process ends is
+    final. Facts that the file already has take precedence.
+    """
     if marked_reads(file, imported) is None:
         return imported
-    return replace(imported, facts={"settled": True, FACT: True, **imported.facts})
+    return replace(imported, facts={"settled": True, FINAL_READS_FACT: True, **imported.facts})
 
 
 def read_marks_from_sibling_edn(file: Path, history: History) -> Booleans | None:
@@ -95,6 +102,8 @@ def last_reads(history: History) -> Booleans:
     """Return the reads that are a session's last operation on a key, and follow all changes."""
     is_read = history.is_f("read")
     is_last = _select_last_of_session_and_key(history)
+
+    # The journal index at which the last change began or, if it succeeded, ended.
     last_change = max(
         history.invoke_index[~is_read].max(initial=-1),
         history.complete_index[~is_read & history.took_effect].max(initial=-1),

@@ -1,8 +1,12 @@
 """Samples the packets that pass during a partition, so that a way around it shows.
 
-The kernel collects what this node sends to, and accepts from, addresses that no rule accounts for.
-Usually there is nothing. The controller compares the samples of both sides: see `leaks.py` there.
-No packet is changed or dropped.
+A partition's firewall rules match only the addresses that the nodes had when it began. The system
+may get around them through a new address or a NAT gateway. So `begin` adds an nftables table for
+the partition's layer, whose sets collect samples of what this node sends and accepts, except for
+addresses that the controller rules out. `end` returns the samples.
+
+A packet got through if one side has sent it and the other has accepted it; the controller compares
+them in `leaks.py`. No packet is changed or dropped here.
 """
 
 from __future__ import annotations
@@ -15,6 +19,7 @@ from ..layers import Layers, short_name
 from ..tool import RefusedError, nft, run_tool
 
 INTENT = "partition_watch"
+"""The name of the marker on disk which says that this node has such tables to remove."""
 _MOST_SAMPLES = 1024
 _SAMPLES = {"ways": "ip saddr . ip daddr", "segments": "tcp sequence . tcp ackseq"}
 """What is sampled: pairs of addresses, and TCP sequence numbers, which address translation
@@ -27,15 +32,28 @@ _CHAINS = {
 }
 
 
+def _delete_ended_tables(remaining_layers: dict[str, Any]) -> None:
+    """Delete the tables of the layers that are still recorded, but are not to remain."""
+    for layer in _LAYERS.all().keys() - remaining_layers.keys():
+        with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
+            nft(f"delete table {_table(layer)}")
+
+
+_LAYERS = Layers(INTENT, _delete_ended_tables)
+"""Records the watched layers in a file. Its `heal` calls the function before it updates that."""
+
+
 def begin(request: dict[str, Any]) -> dict[str, Any]:
     """Begin to sample for a "layer". "accepted", "sent": the IPv4 addresses to leave out.
 
     "only_addresses" in the answer says that nftables cannot sample TCP segments, as in 0.9.8.
     """
-    _LAYERS.add(request["layer"], True)
+    _LAYERS.add(request["layer"], True)  # only the name matters, so the value is a placeholder
     with contextlib.suppress(RefusedError):
         nft(*_rules(request, _SAMPLES))
         return {}
+
+    # nftables has refused the rules. Try again without the TCP segments.
     try:
         nft(*_rules(request, {"ways": _SAMPLES["ways"]}))
     except RefusedError:
@@ -45,14 +63,21 @@ def begin(request: dict[str, Any]) -> dict[str, Any]:
 
 
 def _rules(request: dict[str, Any], samples: dict[str, str]) -> list[str]:
+    """Return the nftables commands that create the table of a layer.
+
+    Each chain first accepts the packets that are not to be sampled, which ends the chain for them.
+    Any other packet is added to one set for each kind of sample, such as "sent_ways".
+    """
     table = _table(request["layer"])
+
+    # Start with an empty table. Adding it first keeps `delete` from failing if there is none.
     lines = [f"add table {table}", f"delete table {table}", f"add table {table}"]
-    for chain, (hook, local, other_end) in _CHAINS.items():
+    for chain, (hook, loopback_match, peer_address) in _CHAINS.items():
         rule = f"add rule {table} {chain}"
         lines.append(f"add chain {table} {chain} {{ type filter hook {hook}; }}")
-        lines.append(f"{rule} {local} accept")
+        lines.append(f"{rule} {loopback_match} accept")
         if request[chain]:
-            lines.append(f"{rule} {other_end} {{ {', '.join(request[chain])} }} accept")
+            lines.append(f"{rule} {peer_address} {{ {', '.join(request[chain])} }} accept")
         for kind, key in samples.items():
             declaration = f"typeof {key}; flags dynamic; size {_MOST_SAMPLES};"
             lines.append(f"add set {table} {chain}_{kind} {{ {declaration} }}")
@@ -74,6 +99,7 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
     except RefusedError as error:
         samples["flushed"] = "No such file" in str(error)
     else:
+        # nftables lists each pair in a set as {"concat": [first, second]}.
         for item in (item["set"] for item in json.loads(listed)["nftables"] if "set" in item):
             samples[item["name"]] = [element["concat"] for element in item.get("elem", ())]
     heal(layer)
@@ -81,15 +107,6 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
 
 
 COMMANDS = {"cut-watch": begin, "cut-watch-end": end}
-
-
-def _apply(layers: dict[str, Any]) -> None:
-    for layer in _LAYERS.all().keys() - layers.keys():
-        with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
-            nft(f"delete table {_table(layer)}")
-
-
-_LAYERS = Layers(INTENT, _apply)
 
 
 def heal(layer: str | None) -> list[str]:
