@@ -59,7 +59,9 @@ _ABORT_REGEX = compile_pattern(ABORT)
 
 def list_injected_errors(log: Log, lives: Sequence[FaultLife]) -> Sequence[Regex]:
     """Return patterns for the errors that faults may have caused on the node of a log."""
-    injected = [_NETWORK_ERROR_REGEX] if any(life.nodes for life in lives) else []
+    # A fault on any node may break this node's connections. The other errors are local.
+    was_any_node_hit = any(life.nodes for life in lives)
+    injected = [_NETWORK_ERROR_REGEX] if was_any_node_hit else []
     if log.node in nodes_hit(lives, Effect.DENIES_WRITES):
         injected.append(_DISK_ERROR_REGEX)
     if log.node in nodes_hit(lives, Effect.DAMAGES_FILES):
@@ -82,7 +84,8 @@ class Excuser:
         self._resume_line = 0
         """The number of the first line after the latest stack trace that a fault explains."""
         self.excused_exits = ExcusedExits(alarming=patterns.alarming)
-        """Where the disk errors are, and which exits they explain."""
+        """Where the disk errors are, and which exits they explain. After the scan, the checker uses
+        this to drop further lines that only announce one of these exits."""
         self._recent_disk_errors: deque[str] = deque(maxlen=MESSAGE_LINES)
         """The latest lines about disk errors. A panic of Go may repeat the message of one."""
 
@@ -123,6 +126,7 @@ class Excuser:
         if not is_built_in(report.hit.pattern):
             return None
         trace = StackTrace.parse(report.lines)
+        # `trace.errors` are the lines that name the error and its causes, without the frames.
         causes = [regex for regex in self._injected_errors if matches_any(regex, trace.errors)]
         if not causes or matches_any(DEFECT_REGEX, trace.errors):
             return None
@@ -132,7 +136,10 @@ class Excuser:
         ends_with_disk_error = matches_any(_DISK_ERROR_REGEX, trace.errors[-1:])
         has_bug_in_handler = trace.has_failed_handler and not ends_with_disk_error
         may_exit = _DISK_ERROR_REGEX in causes and not has_bug_in_handler
-        has_survived = PATTERNS[report.hit.pattern] in SURVIVABLE and not report.led_to_exit
+
+        # A daemon may go on after a Python traceback, for example, but not after Go's "panic: ".
+        keyword = PATTERNS[report.hit.pattern]
+        has_survived = keyword in SURVIVABLE and not report.led_to_exit
         return trace if may_exit or has_survived else None
 
     def _names_injected_disk_error(self, lines: Sequence[str]) -> bool:
@@ -143,12 +150,16 @@ class Excuser:
         is_about_request = _REQUEST_FAILED in report.hit.previous_line
         if is_about_request and _CLIENT_LEFT.search(report.summarise_exception()):
             return True
+
+        # The system's pattern may span several lines. Try them as they were logged, and then
+        # without the logger's prefixes, such as timestamps.
         return any(
             self._patterns.is_ordinary(lines[: 1 + MESSAGE_LINES])
             for lines in (report.hit.raw_lines, report.lines)
         )
 
     def _is_deliberate_exit_after_disk_error(self, hit: Hit) -> bool:
+        """Return whether a line shows the daemon giving up, a few lines after a disk error."""
         if not self.excused_exits.follows_disk_error(hit.line_number) or hit.names_defect:
             return False
         return (

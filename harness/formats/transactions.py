@@ -31,7 +31,7 @@ linearizability."""
 TRANSFER = ("from", "to", "amount")
 """The fields of a transfer between accounts, which are also keywords in EDN."""
 
-_KEYWORDS = {f":{name}": name for name in MICRO_KEYWORDS}
+_NAME_BY_KEYWORD = {f":{name}": name for name in MICRO_KEYWORDS}
 _READS = ("r", ":r", "read", ":read")
 # The types of events in which reads have no result.
 _WITHOUT_RESULTS = ("invoke", ":invoke", "fail", ":fail", "info", ":info")
@@ -42,10 +42,14 @@ _LONG_FORK_NAMES = ("read", ":read", "write", ":write")
 def normalize_transaction_fields(fields: Mapping[str, Value]) -> dict[str, Value]:
     """Return an event's fields, with the usual spelling of a transaction or a transfer.
 
-    - The fields of a transfer and the names of micro-operations lose their colons.
-    - A read [r, key] becomes [r, key, null], except in a successful completion.
-    - A "read" or "write" whose value is a transaction keeps its `f`, and need not name a process.
-    - Any other transaction gets the `f` "txn", which its file may omit.
+    For example:
+
+        f           value             becomes
+        transfer    {":from": 1}      {"from": 1}
+        txn, none   [[":w", 1, 5]]    [["w", 1, 5]], with the `f` "txn"
+        txn, none   [[":r", 1]]       [["r", 1, null]], unless the event is a successful completion
+        write       [[":w", 1, 5]]    [["w", 1, 5]], with the same `f`, and process 0 by default
+        write       5                 5, since this is no transaction
     """
     f = fields.get("f")
     raw_value = fields.get("value")
@@ -55,12 +59,14 @@ def normalize_transaction_fields(fields: Mapping[str, Value]) -> dict[str, Value
         raw_value = _with_null_results(raw_value)
     if f in _LONG_FORK_NAMES and is_transaction(raw_value):
         return {"process": 0, **fields, "value": parse_transaction(raw_value)}
-    if f not in (None, TRANSACTION, f":{TRANSACTION}"):
+
+    is_other_operation = f not in (None, TRANSACTION, f":{TRANSACTION}")
+    if is_other_operation:
         return dict(fields)
-    value = parse_transaction(raw_value)
-    if f is None and value is None:
+    transaction = parse_transaction(raw_value)
+    if f is None and transaction is None:  # neither its name nor its value makes it a transaction
         return dict(fields)
-    return {**fields, "f": TRANSACTION, "value": value or raw_value}
+    return {**fields, "f": TRANSACTION, "value": transaction or raw_value}
 
 
 def _with_null_results(value: Value) -> Value:
@@ -74,8 +80,11 @@ def _with_null_results(value: Value) -> Value:
 
 
 def is_transaction(value: Value) -> bool:
-    """Return whether a value is a list of micro-operations, judging by their names."""
-    names = (*MICRO_KEYWORDS, *_KEYWORDS)
+    """Return whether a value is a list of micro-operations, judging by their names.
+
+    The names matter for a "read" or "write", whose value may also be an ordinary list of triples.
+    """
+    names = (*MICRO_KEYWORDS, *_NAME_BY_KEYWORD)
     return (
         isinstance(value, list)
         and bool(value)
@@ -95,7 +104,7 @@ def parse_transaction(value: Value) -> Value:
     for item in value:
         match item:
             case [str(f), key, result]:
-                micro.append([_KEYWORDS.get(f, f), key, result])
+                micro.append([_NAME_BY_KEYWORD.get(f, f), key, result])
             case _:
                 return None
     return micro
@@ -146,7 +155,7 @@ def _with_invocation(event: Event | None) -> Iterator[Event | None]:
 
 def _as_invoked(value: Value) -> Value:
     """Return a completed transaction as it was invoked: without the results of reads."""
-    micro = _parse_micro_operations(value)
+    micro = _get_elle_operations(value)
     if micro is None:
         return value
     return [[f, key, None if f == "r" else item] for f, key, item in micro]
@@ -158,8 +167,8 @@ def describe_transaction_mismatch(invoked: Value, completed: Value) -> str | Non
     Each micro-operation is answered at its position; if all are reads, their order may differ.
     Values other than lists of known micro-operations are not checked.
     """
-    requests = _parse_micro_operations(invoked)
-    answers = _parse_micro_operations(completed)
+    requests = _get_elle_operations(invoked)
+    answers = _get_elle_operations(completed)
     if not requests:
         return None
     if answers is None:
@@ -176,15 +185,16 @@ def describe_transaction_mismatch(invoked: Value, completed: Value) -> str | Non
         f, key, value = request
         answer_f, answer_key, answer_value = answer
         is_same = f == answer_f and same(key, answer_key)
-        if is_same and f != "r" and value is not None:
+        must_repeat_value = f != "r" and value is not None
+        if is_same and must_repeat_value:
             is_same = same(value, answer_value)
         if not is_same:
             return f"{quoted_value(answer)} does not answer {quoted_value(request)}"
     return None
 
 
-def _parse_micro_operations(value: Value) -> list[list[Value]] | None:
-    """Return the micro-operations of a transaction, None if the value is anything else."""
+def _get_elle_operations(value: Value) -> list[list[Value]] | None:
+    """Return a normalised transaction unchanged if it uses only Elle's names; otherwise None."""
     if not isinstance(value, list):
         return None
     triples = [item for item in value if isinstance(item, list) and len(item) == 3]

@@ -36,6 +36,8 @@ against every commit. Beyond this limit, only the highest commit of each term is
 _ANY_TERM = 0
 """A placeholder for the term in the keys of `Proofs`. Only the index of an entry matters here."""
 
+_VERBS = {"commit": "committed", "apply": "applied"}
+
 
 @dataclass(slots=True)
 class _AgreedLog:
@@ -48,12 +50,16 @@ class _AgreedLog:
     """The set of indexes at which a later hash differed."""
 
     def merge(self, record: Record, implied: Iterable[tuple[int, str]], log: Log) -> int | None:
-        """Add a record's pairs of index and hash; return the first index with a conflict."""
+        """Add a record's pairs of index and hash; return the first index with a conflict.
+
+        log: the log of the node that wrote the record, which knows what appended each entry.
+        """
         first_conflict: int | None = None
         for index, digest in implied:
             # If the index has no hash yet, `store_or_compare` stores this one and returns None.
             differs = self.hashes.store_or_compare(index, digest)
             is_first_hash = differs is None
+            # `wanted` holds the requested proofs, and `keep` ignores all others.
             if is_first_hash and self.proofs.wanted:
                 self.proofs.keep((self.event, _ANY_TERM, index), record, log.record_at(index))
             elif differs:
@@ -82,7 +88,7 @@ class Commit:
 
 
 def highest_commits(traces: Iterable[Reading]) -> Sequence[Commit]:
-    """Return the highest commit of each term."""
+    """Return the highest commit of each term. traces: the parsed trace of each node."""
     highest: dict[int, Record] = {}
     for trace in traces:
         for term, record in trace.highest_commits.items():
@@ -96,10 +102,12 @@ def highest_commits(traces: Iterable[Reading]) -> Sequence[Commit]:
 def all_commits(traces: Iterable[Reading]) -> Sequence[Commit] | None:
     """Return every distinct commit, or None if there are more than `COMMITS_LIMIT`.
 
-    Of several records with the same index and hash, the one with the lowest term is kept.
+    Of several records with the same index and hash, the one with the lowest term is kept, since it
+    binds the most leaders.
     """
     earliest: dict[tuple[int, str], Commit] = {}
     for step in chain.from_iterable(trace.steps() for trace in traces):
+        # A step is a record, or a `Gap` where records are missing. Index 0 commits nothing.
         if isinstance(step, Gap) or step["event"] != "commit" or not step["index"]:
             continue
         term = step.get("term")
@@ -164,7 +172,8 @@ class Commits:
         if not index:
             return
         implied = [(index, log_hash)]
-        self._merge_and_report(self._committed, record, implied, Log(), findings)
+        empty_log = Log()  # the proof of a snapshot has no append record
+        self._merge_and_report(self._committed, record, implied, empty_log, findings)
 
         state_digest = record.get("digest")
         if not isinstance(state_digest, str):
@@ -217,13 +226,10 @@ def _implied_hashes(log: Log, first: int, last: int, digest: str) -> Iterator[tu
 
     digest: the hash of the log up to last.
     """
-    log_start = log.base + 1
+    log_start = log.base + 1  # earlier entries are in a snapshot, or missing from the trace
     for index in range(max(first, log_start), min(last, log.last + 1)):
         yield index, log.hashes[index - log_start]
     yield last, digest
-
-
-_VERBS = {"commit": "committed", "apply": "applied"}
 
 
 def _report_divergence(

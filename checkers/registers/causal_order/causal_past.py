@@ -3,9 +3,10 @@
 Causal order is the transitive closure of program order (the order within a session) and
 reads-from. It is computed with vector clocks, or with `Ancestry` if there are many sessions.
 
-An *entry* is the index of an operation in `Accesses`. The *source* of a read is the write that it
-returned. A read *missed* a write of its key if that write is in its past, but not in the past of
-its source. The source is negative if the read returned the initial value.
+An *entry* is the index of an operation in the parallel arrays of `Accesses`, such as `key`, its
+`row` in the history, and the masks `reads`, `writes` and `unknown` (for an unknown outcome). The
+`source` of a read is the write that it returned, or negative for the initial value. A read *missed*
+a write of its key if that write is in its past, but not in the past of its source.
 
 For example, one session writes x=1, x=2 and y=3, and another reads y=3 and then x=1. The last read
 missed x=2, which is in its past through y=3, but not in the past of its source, x=1.
@@ -45,6 +46,27 @@ _CHUNK = 2**15
 """Reads processed at a time, so that their clocks fit into the processor's cache."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissedWrites:
+    """Pairs of a read and a write of its key that is in its past, but not in its source's past.
+
+    Only the last such write in each chain is listed, since it follows the others.
+    """
+
+    read: Integers
+    write: Integers
+    stale: Integers
+    """The indexes of the pairs whose write follows the source, or whose source is the initial
+    value. Such a read returned a value although its past has the write that replaced it."""
+
+    @property
+    def concurrent(self) -> tuple[Integers, Integers]:
+        """The pairs (read, write) whose write and source are concurrent."""
+        keep = np.ones(len(self.read), np.bool_)
+        keep[self.stale] = False
+        return self.read[keep], self.write[keep]
+
+
 class Past:
     """Causal order of a history: the transitive closure of program order and reads-from.
 
@@ -82,10 +104,10 @@ class Past:
         """Causal order as a reachability index, which needs no vector clocks."""
         history = self.accesses.history
         row = self.accesses.row
-        targets, sources = self.edges
+        edge_later_ends, edge_earlier_ends = self.edges
         with_previous = np.flatnonzero(self.previous >= 0)
-        earlier_ends = np.append(self.previous[with_previous], sources)
-        later_ends = np.append(with_previous, targets)
+        earlier_ends = np.append(self.previous[with_previous], edge_earlier_ends)
+        later_ends = np.append(with_previous, edge_later_ends)
 
         # Suggest an order with reads at their start and writes at their end, which leaves the
         # fewest writes between a read and its source. `OPEN` sorts after every other index.
@@ -135,8 +157,10 @@ class Past:
         """Return a causal path from `earlier` to `later`, or an empty list if there is none.
 
         Each entry follows the one before it in program order, or read from it. Consecutive steps in
-        program order are merged into one.
+        program order are merged into one. So if one session does a, b, c, and another does d, e, f,
+        and d read from c, the path from a to f is [a, c, d, f].
         """
+        # This maps each entry that `earlier` leads to onto the entry before it on the way.
         parents = self.ancestry.find_descendants(earlier, later)
         if later not in parents:
             return []
@@ -163,6 +187,7 @@ def pick_closest_pairs(earlier: Integers, later: Integers) -> list[int]:
     by_distance = np.argsort(distance, kind="stable")[:_MAX_CANDIDATES]
     total_distance = np.cumsum(distance[by_distance])
     count_within_limit = int(np.searchsorted(total_distance, _MAX_SPANNED_ENTRIES))
+    # Even beyond that limit, return as many pairs as a report shows.
     count = max(PROOFS_SHOWN, count_within_limit)
     return sorted(by_distance[:count].tolist())
 
@@ -171,7 +196,8 @@ class DerivedEdges:
     """Edges that a checker infers and adds to causal order, with the reason for each.
 
     Edges are added in rounds. Each is inferred from a path that uses only causal order and the
-    edges of earlier rounds.
+    edges of earlier rounds. For example, if there is a path from write(x=1) to a read of x=2, a
+    checker may infer the edge from write(x=1) to write(x=2).
 
     before, after: the two ends of each edge.
     start, end: the two ends of the path from which it was inferred. A start of -1 is an initial
@@ -240,27 +266,6 @@ def approximate_order(accesses: Accesses) -> Integers:
     return numbers
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MissedWrites:
-    """Pairs of a read and a write of its key that is in its past, but not in its source's past.
-
-    Only the last such write in each chain is listed, since it follows the others.
-    """
-
-    read: Integers
-    write: Integers
-    stale: Integers
-    """The indexes of the pairs whose write follows the source, or whose source is the initial
-    value."""
-
-    @property
-    def concurrent(self) -> tuple[Integers, Integers]:
-        """The pairs (read, write) whose write and source are concurrent."""
-        keep = np.ones(len(self.read), np.bool_)
-        keep[self.stale] = False
-        return self.read[keep], self.write[keep]
-
-
 def find_missed_writes(accesses: Accesses, clocks: Clocks, reads: Integers) -> MissedWrites:
     """Return the writes that these reads missed. Each read must have a source."""
     index = _WriteIndex(accesses, clocks)
@@ -304,14 +309,17 @@ def find_preceding_values(
 
 
 class _WriteIndex:
-    """The writes sorted by key, chain and position."""
+    """The writes sorted by key, chain and position.
+
+    A binary search then finds the last write of a key in the part of a chain that a clock covers.
+    """
 
     def __init__(self, accesses: Accesses, clocks: Clocks) -> None:
         self._accesses = accesses
         self._clocks = clocks
 
         # This exceeds every component of a clock, so the packed ranges of chains do not overlap.
-        self._length = int(clocks.position.max()) + 2 if len(accesses) else 1
+        self._slots_per_chain = int(clocks.position.max()) + 2 if len(accesses) else 1
         writes = np.flatnonzero(accesses.writes)
         packed = self._pack(accesses.key[writes], clocks.chain[writes], clocks.position[writes])
         order = np.argsort(packed, kind="stable")
@@ -320,7 +328,7 @@ class _WriteIndex:
 
     def _pack(self, key: Integers, chain: Integers | int, position: Integers | int) -> Integers:
         """Pack a key, a chain and a position into one integer that sorts in this order."""
-        return (key * self._clocks.chain_count + chain) * self._length + position
+        return (key * self._clocks.chain_count + chain) * self._slots_per_chain + position
 
     def find_preceding(self, writes: Integers) -> Iterator[tuple[Integers, Integers]]:
         """Yield pairs (write, the last write of its key in its past), chain by chain."""

@@ -13,9 +13,6 @@ of conflict:
   began. So it must come both after and before the chain.
 
 A report need not show all 100 values. In both cases the *segment* from 1 to 3 is enough.
-
-`chains.members` lists the clusters of all chains, one chain after another, and `chains.starts` says
-where each begins. A *row* is the index of an operation in the history.
 """
 
 from __future__ import annotations
@@ -56,7 +53,21 @@ Conflict = tuple[Segment, ...]
 
 
 class ConflictFinder:
-    """Narrows down the conflicts of the key with this number."""
+    """Narrows down the conflicts of the key with this number.
+
+    judged: the clusters and conflicts of all keys. A cluster is a number, which indexes the arrays
+        of `judged.clusters`, such as `key` and `first_end`.
+    lookup: finds the operations of a cluster, as rows of the history.
+
+    With the lone cluster 9, and the chains 4 -> 7 and 5 -> 6 -> 8, `judged` has these arrays:
+
+        lone                 [9]
+        chains.members       [4, 7, 5, 6, 8]
+        chains.starts        [0, 2]
+        list_block_heads()   [9, 4, 5]    the first clusters of the blocks 0, 1 and 2
+        violations.late      [4]          if `members[4]`, cluster 8, ended before 5 or 6 began
+        violations.blocks    ([0], [2])   if the blocks 0 and 2 must each precede the other
+    """
 
     def __init__(
         self, history: History, judged: ClusterResults, key: int, lookup: ClusterLookup
@@ -75,7 +86,9 @@ class ConflictFinder:
         """Yield conflicts in which a cluster had ended before an older one of its chain began."""
         members = self._judged.chains.members
         member_indexes = self._judged.violations.late
-        member_indexes = member_indexes[self._clusters.key[members[member_indexes]] == self._key]
+        in_key = self._clusters.key[members[member_indexes]] == self._key
+        member_indexes = member_indexes[in_key]
+
         by_end = np.argsort(self._clusters.first_end[members[member_indexes]], kind="stable")
         for member_index in member_indexes[by_end[:MAX_CANDIDATES]].tolist():
             yield (self._trace_back(member_index),)
@@ -128,18 +141,28 @@ class ConflictFinder:
 
         # First narrow the left block so that it still conflicts with the whole right block. Then
         # narrow the right block so that it still conflicts with the left segment.
-        segments = []
-        other_first_end = int(np.min(first_end[right]))
-        other_last_start = int(np.max(last_start[right]))
-        for block in (left, right):
-            ends_before_other = first_end[block] < other_last_start
-            starts_after_other = last_start[block] > other_first_end
-            early, late = _find_closest_pair(ends_before_other, starts_after_other)
-            clusters = block[min(early, late) : max(early, late) + 1]
-            segments.append(self._make_segment(int(block[early]), int(block[late]), clusters))
-            other_first_end = int(first_end[block[early]])
-            other_last_start = int(last_start[block[late]])
-        return tuple(segments)
+        left_early, left_late, left_clusters = self._narrow_block(
+            left, int(np.min(first_end[right])), int(np.max(last_start[right]))
+        )
+        right_early, right_late, right_clusters = self._narrow_block(
+            right, int(first_end[left_early]), int(last_start[left_late])
+        )
+        return (
+            self._make_segment(left_early, left_late, left_clusters),
+            self._make_segment(right_early, right_late, right_clusters),
+        )
+
+    def _narrow_block(
+        self, block: Integers, other_first_end: int, other_last_start: int
+    ) -> tuple[int, int, Integers]:
+        """Find the shortest part of a block that must come both before and after another block.
+
+        Returns its cluster that ends too early, the one that starts too late, and all its clusters.
+        """
+        ends_before_other = self._clusters.first_end[block] < other_last_start
+        starts_after_other = self._clusters.last_start[block] > other_first_end
+        early, late = _find_closest_pair(ends_before_other, starts_after_other)
+        return int(block[early]), int(block[late]), block[min(early, late) : max(early, late) + 1]
 
     def _make_segment(self, early_cluster: int, late_cluster: int, clusters: Integers) -> Segment:
         """Pick the first operation to end in one cluster, and the last to begin in another."""

@@ -1,6 +1,7 @@
 """Reads the events of an EDN file as columns, several times as fast as one by one.
 
-Each event is a map. The file is read in blocks of lines, by the fastest method that works:
+Each event is a map, such as `{:process 3, :type :ok, :f :write, :value 7}`. The file is read in
+blocks of lines, by the fastest method that works:
 
 1. `SimilarLines` takes a whole block if most of its lines differ only in their integers.
 2. Otherwise maps are grouped by shape, which is the sequence of their keys. Each shape has a
@@ -42,6 +43,7 @@ from splitbrain.formats.similar_lines import SimilarLines
 
 _MOST_SHAPES = 8
 _MOST_FIELDS = 100
+# In EDN, commas are whitespace. The second "+" makes a repetition possessive: it never backtracks.
 _GAP = r"[\s,]++"
 _OPTIONAL_GAP = r"[\s,]*+"
 _GAPS = re.compile(_GAP)
@@ -49,7 +51,7 @@ _RENAMED_COLUMNS = {"time": "time_ns"}
 _REQUIRED_COLUMNS = ("process", "type", "f", "value")
 _TRUE_BY_DEFAULT = ("has_value", "applied")
 _LIST_SEPARATOR = re.compile(rb"\[\d+( |, ?)\d")
-"""Matches two integers of a vector."""
+"""Captures what the EDN file has between two integers of a vector, as in [1 2] or [1, 2]."""
 
 _TYPE_BY_SPELLING = {f":{name}": name for name in EVENT_TYPE_CODES} | {
     f'"{name}"': name for name in EVENT_TYPE_CODES
@@ -71,6 +73,7 @@ class _Shape:
     names: tuple[str, ...]
     """Without their colons."""
     pattern: re.Pattern[str]
+    """Matches a whole line, with a group for the value of each key."""
 
     @classmethod
     def of(cls, text: str) -> _Shape | None:
@@ -87,7 +90,11 @@ class _Shape:
 
 @dataclass(slots=True)
 class _Group:
-    """The events of one shape in a block: their positions, and their values as strings."""
+    """The events of one shape in a block.
+
+    If the module's example is the first event of its block, it has the position 0 and the row
+    ("3", ":ok", ":write", "7").
+    """
 
     positions: list[int] = field(default_factory=list)
     rows: list[tuple[str, ...]] = field(default_factory=list)
@@ -145,6 +152,7 @@ class _Reader:
         self._reader_state = reader_state
         self.table = EventTable()
         self._path = path
+        # Cuts the text into maps, which may span lines or share one.
         self._splitter = Splitter(path)
         self._shapes: list[_Shape] = []
         self._similar = SimilarLines(
@@ -163,7 +171,7 @@ class _Reader:
         is_between_maps = self._splitter.is_between_maps
         texts = block.removesuffix("\n").split("\n")
         for line, text in enumerate(texts, start=first_line):
-            # Try the fastest way first: a known shape, then a map on one line, then the splitter.
+            # A line inside an unfinished map is no event, even if it looks like one.
             matched = self._match_shape(text) if is_between_maps else None
             if matched is not None:
                 shape, values = matched
@@ -175,22 +183,23 @@ class _Reader:
                 position += 1
                 continue
 
-            single_map = parse_one_map_line(text) if is_between_maps else None
-            if single_map is not None:
-                parsed_events.append(
-                    (position, build_edn_event(single_map, self._path, line, self._reader_state))
-                )
-                position += 1
-                continue
-
-            for map_line, form in self._splitter.feed(line, text):
-                fields = parse_map(form, self._path, map_line)
-                parsed_events.append(
-                    (position, build_edn_event(fields, self._path, map_line, self._reader_state))
-                )
+            for event in self._parse_line(line, text):
+                parsed_events.append((position, event))
                 position += 1
             is_between_maps = self._splitter.is_between_maps
         self._add_block(groups, parsed_events, position)
+
+    def _parse_line(self, line: int, text: str) -> Iterator[Event | None]:
+        """Yield the events that end on a line which has no known shape."""
+        # A line with exactly one map does not need the slower splitter.
+        single_map = parse_one_map_line(text) if self._splitter.is_between_maps else None
+        if single_map is not None:
+            yield build_edn_event(single_map, self._path, line, self._reader_state)
+            return
+
+        for first_line, map_text in self._splitter.feed(line, text):
+            fields = parse_map(map_text, self._path, first_line)
+            yield build_edn_event(fields, self._path, first_line, self._reader_state)
 
     def finish(self) -> None:
         """Check that the file does not end inside a map."""
@@ -229,7 +238,7 @@ class _Reader:
             for name, items in columns.items():
                 items[position] = NEMESIS if event is None else getattr(event, name)
         if count and not self.table.add_fields(columns):
-            raise IrregularError
+            raise IrregularError  # a number has more than 64 bits
 
     def _fill(
         self, columns: dict[str, list[object]], shape: _Shape, group: _Group, count: int
@@ -237,10 +246,13 @@ class _Reader:
         """Convert the values of one group, and put them at their positions in `columns`."""
         is_whole_block = len(group.positions) == count
 
+        # Note the fields that have no meaning here, unless only the nemesis has this shape.
         process_index = shape.names.index("process")
         if any(row[process_index] not in _NEMESIS_SPELLINGS for row in group.rows):
             self._reader_state.record_ignored(shape.names)
-        for name, texts in zip(shape.names, zip(*group.rows, strict=True), strict=True):
+
+        texts_by_field = zip(*group.rows, strict=True)
+        for name, texts in zip(shape.names, texts_by_field, strict=True):
             if name not in STANDARD_FIELDS:
                 continue
             values = list(self._convert_field(name, texts))
@@ -318,6 +330,7 @@ def _parse_values(texts: Sequence[str]) -> Iterable[Value]:
     which refuses what only EDN has (`7N`, `[ 1 ]`), reads a whole block in the time of a few
     values.
     """
+    # Without its tag, `#jepsen.independent/tuple [1 5]` is an ordinary vector.
     whole = ",".join(texts).replace(f"#{TUPLE} ", "")
     if '"' not in whole and ":" not in whole:
         try:
