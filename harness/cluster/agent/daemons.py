@@ -82,17 +82,22 @@ def start(request: dict[str, Any]) -> dict[str, Any]:
         log_path(spec["name"]).touch()  # it is collected even if the daemon never starts
     for spec in request["daemons"]:
         for folder in spec["data_dirs"]:
-            refuse_shared(folder, spec["name"])
-            ownership.declare(folder)
+            refuse_shared(folder, spec["name"])  # raises if other programs keep files there
+            ownership.declare(folder)  # marks it as the system's, so that faults may touch it
     log_follower.catch_up()  # copy the logs first, since a starting daemon may empty them
     started = {
         spec["name"]: _launch(spec) for spec in request["daemons"] if not is_alive(spec["name"])
     }
     # Apply an active clock skew at once: a daemon logs timestamps even before it is ready.
     clock.follow()
-    if not down():
-        paths.forget(HELD_DOWN)
+    _clear_held_down_if_all_alive()
     return started
+
+
+def _clear_held_down_if_all_alive() -> None:
+    dead_daemons = down()
+    if not dead_daemons:
+        paths.forget(HELD_DOWN)
 
 
 def await_ready(request: dict[str, Any]) -> dict[str, Any]:
@@ -224,7 +229,7 @@ def _build_environment(spec: dict[str, Any]) -> dict[str, str]:
     name = spec["name"]
     defaults = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
     environment = {**defaults, **spec["env"], processes.MARK: f"{mark_of(name)}"}
-    return with_stacks(environment, log_path(name))
+    return with_stacks(environment, log_path(name))  # makes a crash write its stack to the log
 
 
 def _record(spec: dict[str, Any], process: dict[str, int], log_offset: int) -> None:
@@ -306,10 +311,13 @@ def _describe_failure(spec: dict[str, Any], what: str, offset: int) -> str:
 def adopt(request: dict[str, Any]) -> dict[str, Any]:
     """Register daemons as those of the run; return the command that starts each, or null.
 
-    request: "daemons": the "name" of each, and its "port" and "address", or its "container", which
-        may have "data_dirs"; "start": the command that starts stopped ones, or null for each one's
-        own "start"; "asks_managers": whether to derive a missing command from the service manager;
-        "may_be_down": true after a reboot.
+    The request has these keys:
+
+    - "daemons": each has a "name", and either a "port" and "address" or a "container". It may have
+      its own "start" command, and a container may have "data_dirs".
+    - "start": a command that overrides those of the daemons, or null.
+    - "asks_managers": whether to derive a missing command from the service manager.
+    - "may_be_down": true after a reboot, when the daemons need not be running.
 
     Raises: RefusedError for a port on which no process listens.
     """
@@ -324,7 +332,8 @@ def adopt(request: dict[str, Any]) -> dict[str, Any]:
         }
         if "port" in daemon:
             daemon_record.update(_examine(daemon, request))
-            # Note the processes that hold the port only to hand it over to the server.
+            # Note the processes that hold the port only to hand it over to the server, as systemd
+            # does with socket activation. They must not be mistaken for the daemon.
             daemon_record.update(servers.managers(daemon_record))
         paths.write_whole(paths.PIDS / f"{name}.json", json.dumps(daemon_record))
         start_commands[name] = start_command(name)
@@ -341,11 +350,13 @@ def _examine(adopted: dict[str, Any], request: dict[str, Any]) -> dict[str, Any]
         return paths.read_json(saved_details) or {}
     if not servers.is_open(adopted):
         raise RefusedError(f"no process listens on port {adopted['port']} of {adopted['name']}")
+
+    # Find out, for example, whether the port leads into a container or is bound at another address.
     details = servers.examine(adopted, [daemon["port"] for daemon in request["daemons"]])
     if request.get("asks_managers") and not adopted.get("start"):
         daemon_record = {**adopted, **details}
-        running_now = servers.find({**daemon_record, **servers.managers(daemon_record)})
-        details.update(start=service_managers.command_for(running_now), is_managed=True)
+        server_processes = servers.find({**daemon_record, **servers.managers(daemon_record)})
+        details.update(start=service_managers.command_for(server_processes), is_managed=True)
     paths.write_whole(saved_details, json.dumps(details))
     return details
 
@@ -363,20 +374,21 @@ def restart(request: dict[str, Any]) -> dict[str, Any]:
     shell_by_command = {command: start_detached(("sh", "-c", command)) for command in commands}
     deadline_s = time.monotonic() + _RESTART_LIMIT_S
     while still_down := _still_down(dead):
-        manager_commands = {
-            record(name)["start"] for name in still_down if record(name).get("is_managed")
-        }
         if time.monotonic() > deadline_s:
             message = (
                 f"{', '.join(still_down)} did not come back by {start_command(still_down[0])!r}"
             )
             raise RefusedError(f"{message}; if that is the wrong command, set `start`")
-        # A manager ignores the command until it has noticed that the server has ended.
+
+        # A manager ignores the command until it has noticed that the server has ended. So its
+        # command is repeated once the previous call has exited. A user's command runs only once.
+        manager_commands = {
+            record(name)["start"] for name in still_down if record(name).get("is_managed")
+        }
         for command in manager_commands & shell_by_command.keys():
             if shell_by_command[command].poll() is not None:
                 shell_by_command[command] = start_detached(("sh", "-c", command))
-    if not down():
-        paths.forget(HELD_DOWN)
+    _clear_held_down_if_all_alive()
     return {"started": dead}
 
 

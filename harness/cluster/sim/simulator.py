@@ -58,18 +58,22 @@ class Simulator(Cluster):
         self._time = VirtualTime()
         self.after = self._time.after
         self.run_until = self._time.run_until
+
+        # These parts need the system or the seed, so `deploy` fills them in.
         self._recorder: Recorder | None = None
         self._nodes: dict[str, SimNode] = {}
         self._calls: SimCalls | None = None
         self._network: SimNetwork | None = None
+        self._swarm: Swarm = CALM
+        self._rng = Keyed.of(0)
+
+        # The facets, through which nemeses inject faults. `deploy` creates the missing ones.
         self._daemons = SimDaemons(nodes=self._nodes, start=self._start_later)
         self.network: Network | None = None
         self.daemons: Daemons = self._daemons
         self.clocks: Clocks | None = None
         self.hosts: Hosts | None = None
         self.disks: Disks | None = None
-        self._swarm: Swarm = CALM
-        self._rng = Keyed.of(0)
 
     # -- virtual time and the system
 
@@ -107,13 +111,17 @@ class Simulator(Cluster):
             recorder=recorder,
         )
         for name in names:
-            self._nodes[name] = self._node(name, system, self._network, self._calls)
+            self._nodes[name] = self._create_node(name, system, self._network, self._calls)
             takers[name] = self._nodes[name].take
             clocks[name] = self._nodes[name].clock
-        self._daemons.daemon = daemon = str(getattr(system, "name", "node"))
+
+        # Each node has one daemon, which is named after the system.
+        daemon = str(getattr(system, "name", "node"))
+        self._daemons.daemon = daemon
         self.network = self._network
         self.clocks = SimClocks(clocks)
         self.disks = SimDisks({name: node.disk for name, node in self._nodes.items()}, self._time)
+        # `settle` starts, pauses or resumes a node's daemon, as the active faults require.
         self.hosts = SimHosts(self._nodes, self._daemons.settle)
         # Send the system's admin requests directly to the simulated nodes, instead of over TCP.
         system.ask_by(self._query_all)
@@ -126,12 +134,14 @@ class Simulator(Cluster):
         deadline_ns: int,
         on_response: Callable[[Response], None],
     ) -> None:
+        """Send a client's request; `on_response` is called with its outcome."""
         assert self._calls is not None
         self._calls.ask(client, request, deadline_ns, on_response)
 
     def listen(
         self, client: str, request: Request, on_response: Callable[[Response | Pushed], None]
     ) -> Callable[[], None]:
+        """Send a request to which the node may push messages; return a function that ends it."""
         assert self._calls is not None
         return self._calls.listen(client, request, on_response)
 
@@ -154,7 +164,7 @@ class Simulator(Cluster):
     # -- the cluster
 
     def down(self) -> None:
-        self._daemons.ended = True
+        self._daemons.ended = True  # from now on, no daemon is started or resumed
 
     def host(self, node: str) -> SimHost:
         return SimHost(self._nodes[node])
@@ -187,7 +197,9 @@ class Simulator(Cluster):
 
     # -- internals
 
-    def _node(self, name: str, system: Simulated, network: SimNetwork, calls: SimCalls) -> SimNode:
+    def _create_node(
+        self, name: str, system: Simulated, network: SimNetwork, calls: SimCalls
+    ) -> SimNode:
         swarm = self._swarm
         rng = self._rng.child("node", name)
         # Draw how fast the clock drifts, in parts per million, from -rate_ppm to +rate_ppm.
@@ -203,16 +215,18 @@ class Simulator(Cluster):
             clock=clock,
             disk=SimDisk(rng=rng.child("disk"), swarm=swarm, data=bytearray()),
             rng=rng,
-            busy_ns=swarm.busy_ns,
+            busy_ns=swarm.busy_ns,  # how long the node takes to handle a batch of events
             boot=boot,
             send=network.send,
             push=calls.send_push,
             answer=calls.send_reply,
+            # A crashing node may take its next message early, to crash while handling it.
             upcoming=network.take_next,
             on_end=calls.close_connections,
         )
 
     def _query_all(self, question: str) -> Mapping[str, Mapping[str, Value]]:
+        """Put an admin request to every node; return the answers of those that give one."""
         answers = {}
         for name, node in self._nodes.items():
             answer = node.query(question)
@@ -225,7 +239,7 @@ class Simulator(Cluster):
         node = self._nodes[name]
         low, high = self._swarm.boot_ns
         delay_ns = low + node.rng.child("boot", node.boots).integer(high - low)
-        node.starting += 1
+        node.starting += 1  # while a start is pending, the daemon is not reported as dead
         self._daemons.start_times_ns.append(self._time.now_ns + delay_ns)
         self._time.after(delay_ns, self._start, name, node.boots)
 

@@ -62,6 +62,7 @@ class _Running(Running):
 class Vagrant(VirtualCluster[_Running]):
     """The `Cluster` of one to nine virtual machines."""
 
+    # Clock faults set the machines' own clocks.
     _real_clock = True
 
     def __init__(self, node_count: int = NODE_COUNT) -> None:
@@ -70,6 +71,7 @@ class Vagrant(VirtualCluster[_Running]):
         self._off = set()  # the machines that are without power
         # The addresses are known only once the machines run, so `up` creates the facets again.
         unknown_addresses = dict.fromkeys(self._fleet.settings.nodes, "")
+        # `loses_unsynced` declares that a power cut drops what was not synced to disk.
         self._create_facets(
             Topology(addresses=unknown_addresses, loses_unsynced=True), real_clock=True
         )
@@ -78,13 +80,15 @@ class Vagrant(VirtualCluster[_Running]):
     def entered(self) -> Iterator[None]:
         """Enter the machines' network, which is created on first use.
 
+        If the harness runs its own libvirt, the calling thread moves into its network namespace.
+
         Raises: SetupError naming what this machine lacks, or the process that uses the machines.
         """
         if self.is_up:  # the cluster and its lock were kept from the previous run
-            self._fleet.libvirt_host.ensure()
+            self._fleet.libvirt_host.ensure()  # starts libvirt unless it is running
         else:
-            with self._fleet.held():
-                self._fleet.prepare()
+            with self._fleet.held():  # locks the machines against other processes
+                self._fleet.prepare()  # checks the installed tools, and starts libvirt
         with self._fleet.libvirt_host.inside():
             yield
 
@@ -123,6 +127,7 @@ class Vagrant(VirtualCluster[_Running]):
         self._provide()  # installs the system's packages, and copies the mounted files
 
     def _provide_packages(self, hosts: Mapping[str, SshHost]) -> None:
+        """Install the system's packages. The inherited `_provide` calls this."""
         install_on(hosts, self._packages, download=True)
 
     def down(self) -> None:
@@ -158,19 +163,23 @@ class Vagrant(VirtualCluster[_Running]):
             raise SetupError("; ".join(errors), advice=advice)
 
     def _power(self) -> Machines:
+        """Return what switches the machines off and on, for the power cuts of the base class."""
         return self._fleet.power()
 
     def _require_memory(self) -> None:
         machine_mb = self._fleet.choice.memory_mb
-        # `_memory_mb` is what the system needs on each node, or 0 if that is not known.
-        if machine_mb < self._memory_mb + _GUEST_MEMORY_MB and self._memory_mb:
+        system_mb = self._memory_mb  # what the system needs on each node; 0 if that is not known
+        if system_mb and machine_mb < system_mb + _GUEST_MEMORY_MB:
             message = f"the machines have {machine_mb} MB of memory each, too little for Linux and "
-            message += f"the {self._memory_mb} MB that the system needs"
-            advice = f"export SPLITBRAIN_MEMORY_MB={suggest_memory_mb(self._memory_mb)}"
+            message += f"the {system_mb} MB that the system needs"
+            advice = f"export SPLITBRAIN_MEMORY_MB={suggest_memory_mb(system_mb)}"
             raise SetupError(message, advice=advice)
 
     def _check_guests(self, roster: Roster) -> None:
-        """Check a third-party box like the hosts of an inventory. Raises: SetupError."""
+        """Check the machines of a third-party box in the same way as a user's own hosts.
+
+        Their clocks may be wrong, since the run sets them. Raises: SetupError.
+        """
         entries = tuple(
             NodeEntry(
                 name=node,
@@ -209,9 +218,10 @@ class Vagrant(VirtualCluster[_Running]):
         """Install the agent, and set the clock."""
         put_agent(self.host(node), {})
         self._prepare(node)
-        self._sync(node)
+        self._sync(node)  # flushes the disk, so that the agent survives a power cut
 
     def _prepare(self, node: str) -> None:
+        """Name a machine, and start its watchdog and lease; also called after each reboot."""
         self.host(node).run(("hostname", node), check=False)  # only libvirt's DHCP names machines
         super()._prepare(node)
 

@@ -3,7 +3,8 @@
 It runs only on hosts that were made for the run; for others see `ownership`.
 
 The result is a list of *places* for each daemon: folders, or patterns for files that share their
-folder with other things.
+folder with other things. A write to /var/lib/kv/wal/7.dat gives /var/lib/kv if all files there are
+new. A write to /root/kv.db gives /root/kv*. The agent reads the result from `paths.FOUND_DATA`.
 """
 
 from __future__ import annotations
@@ -33,6 +34,10 @@ _SYSTEM_FOLDERS = re.compile(
     r"/(etc|home(/[^/]+)?|media|mnt|opt|root|srv|tmp|usr(/local)?(/[^/]+)?"
     r"|var(/(cache|lib|lib/splitbrain|local|opt|spool|tmp))?)?"
 )
+"""Folders that are never a place as a whole, even if all their files are new."""
+_EXAMINATIONS = 2
+"""How often a file is examined for each kind of change. Once is too little: a call is seen before
+it happens, so at its first write a file is still empty, and looks like any text log."""
 
 
 def find(names: Collection[str], logs: Collection[str], *, is_brief: bool) -> None:
@@ -56,32 +61,41 @@ def find(names: Collection[str], logs: Collection[str], *, is_brief: bool) -> No
             paths.write_whole(paths.FOUND_DATA, json.dumps(places))
 
     def save_and_exit(*_: object) -> None:
-        paths.write_whole(paths.FOUND_DATA, json.dumps({n: places.get(n, []) for n in names}))
+        all_places = {name: places.get(name, []) for name in names}
+        paths.write_whole(paths.FOUND_DATA, json.dumps(all_places))
+        # The tracer takes SIGTERM between two calls, where it can exit without harm to a daemon.
         os.kill(os.getpid(), signal.SIGTERM)
 
-    for name, file in _open_for_writing(names):
+    for name, file in _list_files_open_for_writing(names):
         record_if_data(name, file)
+
+    # The loop below has no end of its own, and blocks while the daemons are idle.
     signal.signal(signal.SIGALRM, save_and_exit)
     signal.alarm(_LIMIT_S)
-    calls = FileCalls([])
+    for name, file, is_synced in _trace_changed_files(names):
+        record_if_data(name, file, is_synced=is_synced)
+        if len(places) == len(names):  # every daemon has a place
+            _bring_alarm_forward(further_s)
+
+
+def _trace_changed_files(names: Collection[str]) -> Iterator[tuple[str, str, bool]]:
+    """Yield a daemon, a file that it is about to change, and whether the change is a sync."""
+    calls = FileCalls([])  # not limited to any folders
     times_seen = Counter[object]()
     tracer = Tracer(lambda: {pid: name for name in names for pid in daemon_records.pids(name)})
     for stop in tracer.calls():
+        # A change is a tuple such as ("fdatasync", "sync", "/root/kv.db").
         changes = calls.changes(stop.thread, stop.number, [*stop.arguments])
 
-        # One call may change several files; take the change that was seen least often. Each is
-        # examined twice: before its first write a file is empty, and looks like any text log.
+        # One call may change several files; take the change that was seen least often.
         change = min(changes, key=times_seen.__getitem__, default=None)
         if change is None:
             continue
-        _call_name, sort, path = change
-        if sort == "delete" or times_seen[change] >= 2:
+        _call_name, action, path = change
+        if action == "delete" or times_seen[change] >= _EXAMINATIONS:
             continue
         times_seen[change] += 1
-        record_if_data(stop.daemon, os.path.realpath(path), is_synced=sort == "sync")
-
-        if len(places) == len(names):  # every daemon has a place
-            _bring_alarm_forward(further_s)
+        yield stop.daemon, os.path.realpath(path), action == "sync"
 
 
 def _bring_alarm_forward(latest_s: float) -> None:
@@ -133,7 +147,8 @@ def _is_new(path: Path, since_s: float) -> bool:
     return True
 
 
-def _open_for_writing(names: Collection[str]) -> Iterator[tuple[str, str]]:
-    for name, pid in [(n, p) for n in names for p in daemon_records.pids(n)]:
+def _list_files_open_for_writing(names: Collection[str]) -> Iterator[tuple[str, str]]:
+    processes = [(name, pid) for name in names for pid in daemon_records.pids(name)]
+    for name, pid in processes:
         for file in open_for_writing(pid).values():
             yield name, file

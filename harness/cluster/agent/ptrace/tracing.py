@@ -5,9 +5,9 @@ are jobs of one background process, which the agent's commands reach through a s
 with the first job, and ends with the last. A fault that needs the processes to itself for a moment,
 as `clock` does, borrows them with `lent`.
 
-The tracer's parent process is the *guard*. It waits until the tracer has ended, and then removes
-any breakpoints that are left in the daemons. A *keeper* is the parent process of a daemon, and
-calls `follow` before it starts that daemon.
+A breakpoint kills a process that has no tracer. So if the tracer dies, the daemons that have
+breakpoints get SIGSTOP. The tracer's parent process, the *guard*, then removes the breakpoints, and
+lets the daemons continue.
 
 The public functions are the clients. Each sends a line of JSON, whose "do" names the method of
 `_Server` that answers. A job is identified by its *kind*, which is its module in `faults`, and its
@@ -35,6 +35,7 @@ from . import breakpoints
 from .tracer import Stop, Tracer
 
 RECORD = paths.VOLATILE / "tracer.json"
+"""The file with the guard's process id, by which `background` finds and stops it."""
 _SOCKET = "tracer.socket"
 _FAILURE = paths.VOLATILE / "tracer-failure"
 _LIMIT_S = 20.0
@@ -100,7 +101,10 @@ def failure() -> str:
 
 
 def follow(daemon: str) -> None:
-    """Have the daemon that this process is about to start traced at once, if a job wants it."""
+    """Have the daemon that this process is about to start traced at once, if a job wants it.
+
+    The caller is the daemon's parent process, its *keeper*, which is then traced too.
+    """
     with contextlib.suppress(OSError):
         _ask({"do": "follow", "pid": os.getpid(), "daemon": daemon})
 
@@ -165,6 +169,7 @@ def _address() -> Iterator[str]:
 
 
 def _start() -> None:
+    """Clean up after the previous tracer, and start a new one with its guard."""
     background.stop(RECORD)
     _repair()
     _FAILURE.unlink(missing_ok=True)
@@ -180,6 +185,7 @@ def _guard(listener: socket.socket) -> None:
     """Fork the tracer, pass SIGTERM on to it, and repair the daemons once it has ended."""
     with contextlib.suppress(PermissionError):
         os.nice(_PRIORITY)
+    # Blocked signals stay pending until `sigwait` takes them, so none is missed.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGCHLD})
     tracer = os.fork()
     if tracer == 0:
@@ -200,13 +206,18 @@ def _repair() -> None:
     names = daemon_records.known()
     breakpoints.repair(pid for name in names for pid in daemon_records.pids(name))
     for name in names:
+        # A daemon that a fault has paused must stay stopped.
         if not daemon_records.pause_mark(name).exists():
             for process in processes.of_daemon(daemon_records.identity(name)):
                 process.send_signal(signal.SIGCONT)  # also if its SIGSTOP is still on its way
 
 
 def _enable_sigio(end: socket.socket) -> None:
-    """Have the kernel send SIGIO to this process when a socket gets data or a connection."""
+    """Have the kernel send SIGIO to this process when a socket gets data or a connection.
+
+    The tracer waits for signals instead of on its sockets, because SIGCHLD is how it learns that a
+    thread has stopped. SIGIO lets a request end the same wait.
+    """
     fcntl.fcntl(end, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
@@ -223,11 +234,12 @@ class _Server:
     def __init__(self, listener: socket.socket) -> None:
         self._listener = listener
         self._jobs: dict[tuple[str, str], Job] = {}
-        self._tracer = Tracer(self._processes)
+        self._tracer = Tracer(self._find_wanted_processes)
         self._callers: list[socket.socket] = []
         """Connections whose request has not arrived yet. Reading from them must not block: the
         caller may be a traced keeper, which cannot send until the tracer resumes it."""
         _enable_sigio(listener)
+        # Each process with breakpoints, and each of its held threads, takes file descriptors.
         _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
@@ -257,7 +269,7 @@ class _Server:
         until_s = min(job.advance(now_s) for job in jobs)
         self._resume_unheld_threads()
         stop = self._tracer.next_stop(until_s)
-        if stop is None:
+        if stop is None:  # a request has arrived, or a job is due
             self._answer_waiting()
             return
         now_s = time.monotonic()
@@ -271,16 +283,19 @@ class _Server:
         for thread in self._tracer.stopped.difference(*(job.held for job in jobs)):
             self._tracer.resume(thread)
 
-    def _processes(self) -> dict[int, str]:
+    def _find_wanted_processes(self) -> dict[int, str]:
+        """Return the processes to which `Tracer.search` attaches, each with its daemon's name."""
         names = {name for job in self._jobs.values() for name in job.daemons}
         return {pid: name for name in names for pid in daemon_records.pids(name)}
 
     def _answer_waiting(self) -> None:
+        """Accept all new connections, and answer those whose request has arrived."""
         with contextlib.suppress(BlockingIOError):
             while True:
                 self._callers.append(self._listener.accept()[0])
                 _enable_sigio(self._callers[-1])
         for caller in [*self._callers]:
+            # After the last job nobody gets an answer, so that `begin` starts a new tracer.
             if self._jobs and _has_input(caller):
                 self._callers.remove(caller)
                 self._answer(caller)
@@ -299,7 +314,8 @@ class _Server:
     def _begin(self, request: dict[str, Any]) -> dict[str, Any]:
         key = (request["kind"], request["layer"])
         if key not in self._jobs:
-            self._jobs[key] = faults.known()[request["kind"]].JOB(request, self._tracer)
+            fault_module = faults.known()[request["kind"]]
+            self._jobs[key] = fault_module.JOB(request, self._tracer)
             self._resume_unheld_threads()
             self._tracer.search()
         return self._jobs[key].report(time.monotonic())
