@@ -69,14 +69,20 @@ class Lifecycle:
         self._hosts = hosts or FreshHosts(experiment.cluster)
         self._before_load = before_load
 
+        # What all phases share: the inputs, the journal, and the failures so far.
         self._run = RunState(experiment, run, monitor, control)
         self._clients = RunClients(self._run)
+        # Gathers what the history does not show, such as who leads and which files are written.
         self._watches = Watches(self._run)
+        # Narrows the nemeses and the schedule to what works on these hosts.
         self._faults = FaultSelection(self._run, self._watches.observer)
+        # Keeps the reading of the replicas' data that the checkers get.
         self._replicas = ReplicaEvidence(self._run)
         self._healer = Healer(self._run)
+        # Chooses what adds faults during the load: a script, scenarios or episodes.
         self._pacing = Pacing(self._run, self._faults, self._watches, self._replicas)
         self._main = MainPhase(self._run, self._faults, self._watches, self._pacing, self._healer)
+        # Gives up agents that do not answer, so that the run can end.
         self._agents = StuckAgents(
             is_loading=lambda: self._main.is_loading,
             is_stopped=lambda: control.stopped,
@@ -99,6 +105,8 @@ class Lifecycle:
         Call it in a separate thread: Ctrl-C reaches the main thread, which then stops the run.
         """
         run = self._run
+        # A `Supervision` sets how long calls into users' code may take, when they are given up, and
+        # where their errors go. That of the run builds on the one that is already in force.
         callers_supervision = supervision()
         run_supervision = Supervision(
             timeout_s=run.plan.plugin_timeout_s or callers_supervision.timeout_s,
@@ -129,9 +137,12 @@ class Lifecycle:
         reporting = run.progress.reporting() if shows_progress else nullcontext()
 
         try:
+            # Note in the journal when the controller itself is paused, overloaded or debugged.
             pauses = run.timing.detecting_pauses(
                 run.records.note_controller_pause, run.records.append
             )
+            # `catching_errors` records an exception as a failure of the run, and swallows it, so
+            # that the evidence so far is still checked.
             with (
                 run.failures.catching_errors(),
                 reporting,
@@ -167,7 +178,7 @@ class Lifecycle:
         Provisioning(run, self._hosts, self._clients, self._faults, self._watches).perform()
 
         begin_setup(run, self._clients, self._faults)
-        read_traffic_facts = self._clients.watch_traffic()
+        read_traffic_facts = self._clients.watch_traffic()  # which nodes the clients reach
         set_up_workload(run)
         if self._before_load is not None:
             run.experiment = replace(self._before_load(), cluster=run.cluster)
@@ -200,7 +211,7 @@ class Lifecycle:
             messages=run.timing.messages(),
             facts=run.collect_facts(),
         )
-        if evidence.messages is None:
+        if evidence.messages is None:  # no simulator has recorded them, but traces may show them
             evidence = replace(evidence, messages=traced_messages(evidence))
 
         return RunOutcome(
@@ -209,5 +220,6 @@ class Lifecycle:
             failure=None if failure is None else str(failure),
             refused=isinstance(failure, UsageError),
             interrupted=was_interrupted,
+            # A test records its steps in the plan as it runs. Otherwise the plan is unchanged.
             plan=None if self._pacing.script_player is None else run.plan,
         )

@@ -68,7 +68,11 @@ class Incident:
 
 
 class _CausalOrder(NamedTuple):
-    """A sort key for symptoms that puts likely causes before their consequences."""
+    """A sort key for symptoms that puts likely causes before their consequences.
+
+    Crashes count as outages. So wrong answers come first, then crashes, and then the other outages,
+    each in the order of time.
+    """
 
     is_outage: bool
     is_no_crash: bool
@@ -85,6 +89,8 @@ def split_into_incidents(
     if not group_by_symptom(run.verdicts):
         return ()
 
+    # Each symptom starts as an incident of its own. It joins the closest of the earlier incidents
+    # that it may follow from, if there is one.
     incidents: list[Incident] = []
     for _, later in sorted(_split_by_symptom(run, accepted), key=lambda pair: pair[0]):
         origins = [index for index, first in enumerate(incidents) if _follows(later, first)]
@@ -107,10 +113,13 @@ def _split_by_symptom(
     account = Account(run.evidence, faults)
     node_count = run.plan.node_count
     knows_leader = read_observed(run.evidence).knows_leader
+    # A failure is a checker with the name of an anomaly, such as "recovery: total-loss".
     finding_by_failure = {
         failure: finding for finding in run.known_findings for failure in finding.failures
     }
-    reasons: dict[str | None, str] = {finding.name: finding.summary for finding in accepted}
+    reason_by_accepted_name: dict[str | None, str] = {
+        finding.name: finding.summary for finding in accepted
+    }
 
     for (symptom, accepted_name), anomalies in _group_by_acceptance(run, account, accepted).items():
         first = earliest(anomalies)
@@ -126,7 +135,7 @@ def _split_by_symptom(
             suspect_ids=tuple(fault.id for fault in suspects),
             known_as=known_finding.name if known_finding else accepted_name,
             known_finding=known_finding,
-            accepted=reasons.get(accepted_name),
+            accepted=reason_by_accepted_name.get(accepted_name),
         )
 
         _, end_ns = period_of(first)
@@ -156,8 +165,13 @@ def _group_by_acceptance(
 
     If an accepted finding explains one anomaly, it may also explain others with the same prime
     suspect, whatever their triggers. So those are matched a second time, without triggers.
+
+    For example, a power cut loses ten writes, and only eight of them get the trigger that the user
+    has accepted. The other two are accepted too, instead of being reported as a new finding.
     """
     faults = account.faults
+    # `narrowed` keeps only the part of a proof that points to the cause. A final read in the proof,
+    # for example, would make every fault before it a suspect.
     direct_matches = [
         (symptom, anomaly, find_accepted_name(accepted, symptom.failure, anomaly, run))
         for symptom, anomalies in group_by_symptom(run.verdicts).items()
@@ -180,6 +194,7 @@ def _group_by_acceptance(
 
 
 def _prime_suspect(anomaly: Anomaly, faults: Sequence[FaultLife]) -> str | None:
+    """Return the id of the fault that most likely caused an anomaly, if any."""
     return next((fault.id for fault in likeliest(anomaly, faults)), None)
 
 
@@ -190,8 +205,9 @@ def _follows(later: Incident, first: Incident) -> bool:
     if later.signature and first.signature:
         return later.signature == first.signature
     if first.signature and later.symptoms[0].is_outage:
-        return True
+        return True  # a crash explains why the system stopped serving
 
+    # A crash on one side, and other symptoms on the other.
     is_first_only_crash = all(symptom.signature for symptom in first.symptoms)
     if later.signature or is_first_only_crash:
         return _is_crash_at_wrong_data(later, first)
@@ -243,6 +259,11 @@ def _closeness(later: Incident, first: Incident) -> tuple[bool, bool]:
 
 
 def _merge_incidents(first: Incident, later: Incident) -> Incident:
+    """Add a later symptom to an incident. The worse of the two supplies the explanation.
+
+    If they share triggers, only those are kept, with the suspects of the worse one. Otherwise the
+    triggers and suspects remain those of the first.
+    """
     symptoms = sorted((*first.symptoms, *later.symptoms), key=lambda symptom: symptom.rank)
     worst = first if symptoms[0] in first.symptoms else later
     joined = replace(first, symptoms=tuple(symptoms), explanation=worst.explanation)

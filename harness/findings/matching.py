@@ -42,6 +42,7 @@ from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.verdict import Failure, severity_of
 from splitbrain.system_under_test.databases.shared.known_finding import UNSYNCED
 
+# `UNSYNCED` lists what checkers report when nodes lose unsynced writes, each as "checker: anomaly".
 _COMMON_NAMES = frozenset(Failure.parse(text).anomaly for text in UNSYNCED)
 """What checkers call lost or stale data. Many bugs lead to each of these."""
 _DATA_ANOMALIES = frozenset(
@@ -50,9 +51,11 @@ _DATA_ANOMALIES = frozenset(
 """The anomalies of stored data. Locks also fail for reasons of their own, such as leases."""
 _MORE_EXACT_OUTAGES = frozenset({Trigger.LAGGING_NODE, Trigger.INTERRUPTED_REQUEST})
 _ENDS_WITH_FRAMES = re.compile(r", in (?!\S+\.rs$)(?:\S+$|.+ < |<.+>::)")
-"""How a signature ends that has frames. A Rust panic without a backtrace names only its file."""
+"""Matches one frame (", in commit"), several (", in commit < main"), or a Rust method
+(", in <Log as Store>::load"). It matches neither prose (", in the middle of a snapshot") nor the
+file that a Rust panic without a backtrace names (", in src/log.rs")."""
 
-_BACKGROUND = frozenset(EFFECTS[effect].trigger for effect in MILD_EFFECTS)
+_MILD_TRIGGERS = frozenset(EFFECTS[effect].trigger for effect in MILD_EFFECTS)
 """The triggers of faults that hunts keep for a whole run."""
 
 
@@ -112,10 +115,14 @@ def have_similar_symptoms(left: Comparable, right: Comparable) -> bool:
     crashes = {symptom.signature for symptom in (*left.symptoms, *right.symptoms)} - {None}
     if len(crashes) > 1 or not left_worst.is_like(right_worst):
         return False
+
+    # Workloads have their own names for the same harm, such as `lost-write` and `lost-element`. So
+    # anomalies of data are compared by their severity, such as lost or stale.
     if {left_worst.anomaly, right_worst.anomaly} <= _DATA_ANOMALIES:
         left_severity, _ = severity_of(left_worst.anomaly)
         right_severity, _ = severity_of(right_worst.anomaly)
         return left_severity is right_severity
+    # If one has a signature, `is_like` has shown that both are the same crash.
     return left_worst.anomaly == right_worst.anomaly or bool(left_worst.signature)
 
 
@@ -150,7 +157,7 @@ def similar_symptoms(sought: Symptom, symptoms: Collection[Symptom]) -> Sequence
     similar = [
         symptom
         for symptom in symptoms
-        if sought.is_like(symptom) or sought == Symptom(*symptom.failure)
+        if sought.is_like(symptom) or sought == Symptom(symptom.checker, symptom.anomaly)
     ]
     return sorted(similar, key=lambda symptom: symptom.failure != sought.failure)
 
@@ -167,17 +174,18 @@ def covers_symptom(
     that has this crash.
     """
     signatures = accepted.signatures or ()
-    if symptom.anomaly not in accepted.consequences:
+    if symptom.anomaly not in accepted.consequences:  # the anomalies that the user has listed
         return False
     if symptom.signature is not None and symptom.signature not in signatures:
         return False
-    if symptom.is_outage and signatures and {symptom.signature, *crashes}.isdisjoint(signatures):
+    lacks_accepted_crash = bool(signatures) and {symptom.signature, *crashes}.isdisjoint(signatures)
+    if symptom.is_outage and lacks_accepted_crash:
         return False
     if not accepted.triggers or Trigger.ANY in accepted.triggers:
         return True
     # Most runs have a mild fault such as a delay throughout, so accepting its trigger would cover
     # nearly any failure. It therefore counts only if it is the first, likeliest trigger.
-    counted = {*triggers[:1], *(trigger for trigger in triggers if trigger not in _BACKGROUND)}
+    counted = {*triggers[:1], *(trigger for trigger in triggers if trigger not in _MILD_TRIGGERS)}
     return not counted.isdisjoint(accepted.triggers)
 
 
@@ -193,7 +201,7 @@ def has_frames(signature: str) -> bool:
 
 def is_distinctive(symptom: Symptom) -> bool:
     """Return whether a symptom says more than "lost, stale, crashed or unavailable"."""
-    if symptom.is_outage:
+    if symptom.is_outage:  # this includes crashes, which are distinctive only with stack frames
         return has_frames(symptom.signature or "")
     return bool(symptom.signature) or symptom.anomaly not in _COMMON_NAMES
 

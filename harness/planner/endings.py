@@ -6,8 +6,9 @@ Some runs get each of these two:
    faults, can still do without any one node, if it promises so.
 2. All nodes crash, so that the final reads show what is on the disks.
 
-The *simplest* kind of an effect is its basic one, such as `kill` for a crash. `kind.victims` lists
-what a kind can be aimed at, such as `ALL` nodes.
+This module chooses a `Situation`: an effect, whom it hits, and their state. It also chooses a
+`FaultKind`, which is a nemesis for the nodes of one role. `select_simplest_kinds` offers one that
+can be aimed and takes hold at once, such as `kill` for a crash. The `Drafter` writes the steps.
 """
 
 from __future__ import annotations
@@ -49,10 +50,15 @@ def write_ending(run: RunContext, drafter: Drafter, earlier: Sequence[Scenario])
 
 
 def _write_each_in_turn(run: RunContext, drafter: Drafter) -> list[Scenario]:
+    """Draw whether a run takes each node away in turn. Return that scenario, or none."""
     kinds = _list_kinds_that_take_nodes_away(run)
-    if not kinds or run.survey_kind is not None:  # a survey already takes each node away
+    # A survey is a run that takes each node down anyway, to find out whether one of them leads.
+    is_survey = run.survey_kind is not None
+    if not kinds or is_survey:
         return []
 
+    # Count how often the hunt has brought this scenario about or planned it, and how often it tried
+    # in vain.
     done = _count_in_state(drafter.tries.by_situation, State.NEEDED)
     missed = _count_in_state(drafter.tries.misses, State.NEEDED)
     awaits_first_success = done == 0 and missed < IN_TURN_ATTEMPTS
@@ -60,7 +66,7 @@ def _write_each_in_turn(run: RunContext, drafter: Drafter) -> list[Scenario]:
     if not awaits_first_success and rng.uniform(0, 1) >= IN_TURN_SHARE:
         return []
 
-    kind = rng.choice(kinds, number=1)
+    kind = rng.choice(kinds, number=1)  # a second draw, independent of the one above
     scenario = drafter.write(Situation(kind.effect, RANDOM_NODE, State.NEEDED, kind.role), kind)
     return [structs.replace(scenario, when="last")]
 
@@ -87,10 +93,14 @@ def write_last_crash(run: RunContext, drafter: Drafter) -> list[Scenario]:
 
     effects = (POWER_CUT, CRASH) if run.may_end_with_power_cut else (CRASH,)
     for kind in select_simplest_kinds(run.kinds, *effects):
+        # `victims` lists what a kind can be aimed at. A single node is `ONLY_NODE`, not `ALL`.
         who = ONLY_NODE if ONLY_NODE in kind.victims else ALL
-        if who in kind.victims:
-            # It hits all roles, unless the user has aimed this kind at some.
-            role = kind.role if kind.name in kind.context.aims else None
-            situation = Situation(kind.effect, who, role=kind.role)
-            return [drafter.write_last_fault(situation, kind, restrict_to_role(role, "all"))]
+        if who not in kind.victims:
+            continue
+
+        # The crash hits the nodes of all roles, unless the user has named roles for this nemesis.
+        has_user_named_roles = kind.name in kind.context.aims
+        target = restrict_to_role(kind.role if has_user_named_roles else None, "all")
+        situation = Situation(kind.effect, who, role=kind.role)
+        return [drafter.write_last_fault(situation, kind, target)]
     return []

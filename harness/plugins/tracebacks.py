@@ -29,6 +29,26 @@ _LIBRARIES = tuple(
 )
 
 
+_PROGRAMMING_ERRORS = (
+    *(AttributeError, ImportError, LookupError, NameError, NotImplementedError, SyntaxError),
+    *(TypeError, ZeroDivisionError),
+)
+_ERRORS_WITH_LOCATION = (AssertionError, *_PROGRAMMING_ERRORS)
+_PROGRAMMING_ERROR_NAMES = (
+    *(error.__name__ for error in _PROGRAMMING_ERRORS),
+    *("IndentationError", "IndexError", "KeyError", "ModuleNotFoundError", "UnboundLocalError"),
+)
+"""The names of `_PROGRAMMING_ERRORS` and of their common subclasses, as messages have them."""
+_PROGRAMMING_ERROR_TEXT = re.compile(
+    rf"(?:cannot open: )?(?:{'|'.join(_PROGRAMMING_ERROR_NAMES)})\b.* \([^()]+, line [0-9]+\)", re.S
+)
+"""Matches "KeyError: 'x' (mydb.py, line 12)", also with the prefix of a failed `open`."""
+BAD_REPLY = "the client's reply cannot be kept: "
+"""Prefix of an operation's error if the client returned an invalid reply."""
+MESSAGE_LIMIT = 800
+"""Longest part of an error message that is kept, so that its source location fits too."""
+
+
 def error_text(error: BaseException) -> str:
     """Return an error's type and message on one line."""
     try:
@@ -36,25 +56,6 @@ def error_text(error: BaseException) -> str:
     except Exception:  # noqa: BLE001 - a foreign exception may not even have a text
         text = "?"
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
-
-
-_PROGRAMMING_ERRORS = (
-    *(AttributeError, ImportError, LookupError, NameError, NotImplementedError, SyntaxError),
-    *(TypeError, ZeroDivisionError),
-)
-_ERRORS_WITH_LOCATION = (AssertionError, *_PROGRAMMING_ERRORS)
-_NAMES = (
-    *(error.__name__ for error in _PROGRAMMING_ERRORS),
-    *("IndentationError", "IndexError", "KeyError", "ModuleNotFoundError", "UnboundLocalError"),
-)
-"""The names of `_PROGRAMMING_ERRORS` and of their common subclasses, as messages have them."""
-_PROGRAMMING_ERROR_TEXT = re.compile(
-    rf"(?:cannot open: )?(?:{'|'.join(_NAMES)})\b.* \([^()]+, line [0-9]+\)", re.S
-)
-BAD_REPLY = "the client's reply cannot be kept: "
-"""Prefix of an operation's error if the client returned an invalid reply."""
-MESSAGE_LIMIT = 800
-"""Longest part of an error message that is kept, so that its source location fits too."""
 
 
 def client_error_text(error: BaseException) -> str:
@@ -112,7 +113,15 @@ def located_error(error: BaseException) -> str:
 
 
 def own_frames(error: BaseException) -> Sequence[traceback.FrameSummary]:
-    """Return the part of a traceback that matters to the user; its last frame locates the error."""
+    """Return the part of a traceback that matters to the user; its last frame locates the error.
+
+    The part is contiguous, so that it can be printed. `user_frames` filters the frames instead:
+
+        the stack                                    own_frames              user_frames
+        harness, user, library, user, library        user, library, user     user, user
+        harness, installed plug-in, library          installed plug-in       installed plug-in
+        harness only                                 the last frame          nothing
+    """
     stack = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     files = [frame.f_code.co_filename for frame in stack]
     summaries = traceback.extract_tb(error.__traceback__)
@@ -159,10 +168,11 @@ def user_frames(stack: Sequence[FrameType]) -> Sequence[FrameType]:
     in_user_code = [
         frame for frame in candidates if not frame.f_code.co_filename.startswith(_LIBRARIES)
     ]
+    if in_user_code:
+        return in_user_code
+
     # Frames with the same globals are of the same module, here that of the installed plug-in.
-    return in_user_code or [
-        frame for frame in candidates if frame.f_globals is candidates[0].f_globals
-    ]
+    return [frame for frame in candidates if frame.f_globals is candidates[0].f_globals]
 
 
 def stack_location(stack: Sequence[FrameType]) -> str | None:
@@ -182,11 +192,10 @@ def error_location(error: BaseException) -> str | None:
     """Return the file and line of users' code that an error came through; None if there is none."""
     line_by_frame = dict(traceback.walk_tb(error.__traceback__))
     frames = user_frames([*line_by_frame])
-    return (
-        source_location(frames[-1].f_code.co_filename, line_by_frame[frames[-1]])
-        if frames
-        else None
-    )
+    if not frames:
+        return None
+    innermost = frames[-1]
+    return source_location(innermost.f_code.co_filename, line_by_frame[innermost])
 
 
 def definition_location(function: object) -> str | None:

@@ -28,6 +28,7 @@ class LateStop:
     """Follows the journal of one run, to tell when it may stop.
 
     recovery_bound_s: returns the system's current recovery bound.
+    meanings: what the workload's operations do, such as which of them write.
     """
 
     def __init__(
@@ -55,11 +56,17 @@ class LateStop:
         service = self._service
         service.read_new_records()
         has_had_faults = service.fault_steps > 0
-        if not has_had_faults or not service.has_worked or service.serves_all_kinds():
+        has_ever_succeeded = service.has_worked
+        if not has_had_faults or not has_ever_succeeded:
             return True  # there is no recovery to wait for
+
+        # The system has recovered if each kind of operation that once worked has worked again.
+        if service.serves_all_kinds():
+            return True
         return self._is_past_overall_deadline() or self._has_waited_for_recovery()
 
     def _is_past_overall_deadline(self) -> bool:
+        """Return whether the whole wait is over. The first call sets the deadline."""
         if self._overall_deadline_s is None:
             self._overall_deadline_s = (
                 self._clock() + _BASE_WAIT_S + _EXTRA_RECOVERY_BOUNDS * self._recovery_bound_s()
@@ -74,6 +81,7 @@ class LateStop:
 
         # If a fault has ended since the deadline was last set, the wait starts anew.
         if service.fault_steps > self._seen_fault_steps:
+            # An outage of this fraction of the bound is too long for a normal failover.
             wait_s = SUSPICIOUS_SHARE * self._recovery_bound_s() + _MARGIN_S
             self._seen_fault_steps = service.fault_steps
             self._recovery_deadline_s = self._clock() + wait_s

@@ -54,13 +54,22 @@ def shrink_on_real_nodes(
     say: Callable[[str], None],
     other_failure: Callable[[Path], None],
 ) -> Shrunk:
-    """Shrink a run that does not repeat exactly. `stored_run.shrink` explains the arguments."""
+    """Shrink a run that does not repeat exactly.
+
+    stored, symptom: the failing run, and the symptom whose finding a smaller run must show too.
+    pool, workers: a running pool of clusters, or how many clusters to start.
+    say: called with a line of progress for each candidate that was run.
+    other_failure: called with the path of each stored run that shows another finding.
+    """
     began_s = time.monotonic()
     prepare(plan)  # reports a missing file once, and not for each candidate
     require_store(store, plan)
     # An excerpt is a short plan that has only the faults of one candidate.
     excerpts = excerpts_of(plan, stored)
     left_s = time_limit_s - (time.monotonic() - began_s)
+
+    # An attempt is one run of a candidate. `others.keep` copies it to the store only if it shows a
+    # finding that has not been seen yet.
     others = OtherFailures(seen=[*split_into_incidents(stored)], store=store, report=other_failure)
 
     def discard(attempt: Attempt) -> None:
@@ -81,6 +90,7 @@ def shrink_on_real_nodes(
     ):
         search = FaultSearch(
             excerpts=excerpts,
+            # What to try first: the likeliest faults, and places where threads were paused.
             suspects=suspects_in(stored, symptom),
             places=places_in(stored, symptom),
             attempts=attempts,
@@ -89,7 +99,7 @@ def shrink_on_real_nodes(
         )
         search.run()
 
-        # An attached service has not recovered. Keep the run that left it so, for the user.
+        # The user's running service (--attach) has not recovered. Keep the run that left it so.
         if (unfit := attempts.unfit_service) is not None:
             raise UnfitServiceError(replace(unfit, run=RunCopy.of(unfit.run).write_to(store)))
         best = search.best
@@ -100,14 +110,17 @@ def shrink_on_real_nodes(
             if best is None or attempt is not best.attempt:
                 others.keep(attempt)
         if best is None:
-            raise KeyboardInterrupt if attempts.interrupted else _not_repeated(stored, search)
+            raise KeyboardInterrupt if attempts.interrupted else _explain_no_failure(stored, search)
+
+        # Copy the smallest failing run to the store before the temporary directory is removed.
         attempts.stop()
         assert best.attempt is not None
         path = best.attempt.path
-        shown = best.attempt.shown or symptom
+        shown = best.attempt.shown or symptom  # the finding may show by another symptom there
         assert path is not None
-        result = show_path(RunCopy.of(path).write_to(store))
-        others.keep(best.attempt, result.path)
+        result = show_path(RunCopy.of(path).write_to(store))  # loads the copy with its verdicts
+        others.keep(best.attempt, copy=result.path)
+
     needs = Needs(
         faults=faults_of(result),
         with_faults=search.tally(best.candidate),
@@ -121,7 +134,9 @@ def shrink_on_real_nodes(
     # search is not done, so it records no origin.
     origin = None if attempts.interrupted else origin_of(stored.path, symptom)
     write_needs(result.path, shown, needs, origin)
-    add_other_runs(result.path, _other_runs(search.ended))
+
+    # The report compares the run's logs with those of other runs, to point out unusual lines.
+    add_other_runs(result.path, _summarize_logs(search.ended))
     add_other_runs(result.path, read_other_runs(stored.path))
     return Shrunk(
         result=result,
@@ -129,6 +144,7 @@ def shrink_on_real_nodes(
         anomaly=shown.anomaly,
         runs=len(search.ended),
         seconds=time.monotonic() - began_s,
+        # Each of these pairs is (before, after).
         faults=(len(stored.schedule or ()), len(result.schedule or ())),
         operations=(len(stored.evidence.history or ()), len(result.evidence.history or ())),
         nodes=(plan.node_count, plan.node_count),
@@ -139,8 +155,8 @@ def shrink_on_real_nodes(
     )
 
 
-def _other_runs(attempts: Sequence[Attempt]) -> OtherRuns:
-    """Return what the runs of the experiment have logged, by their outcome."""
+def _summarize_logs(attempts: Sequence[Attempt]) -> OtherRuns:
+    """Return the forms of the log lines, without their numbers, of passing and failing runs."""
     # A run has passed if it showed neither this finding (`shown`) nor another one (`others`). Runs
     # with a missed fault or without a verdict (`why_not_counted`) are left out.
     passed = (
@@ -160,7 +176,7 @@ def _delete(attempt: Attempt) -> None:
         shutil.rmtree(attempt.path, ignore_errors=True)
 
 
-def _not_repeated(stored: RunResult, search: FaultSearch) -> UsageError:
+def _explain_no_failure(stored: RunResult, search: FaultSearch) -> UsageError:
     """Return the error for a search in which no run reproduced the failure."""
     ended = search.ended
     anomaly = search.attempts.symptom.anomaly

@@ -21,8 +21,10 @@ class FollowedLog(msgspec.Struct, frozen=True):
     """The copy of the files that match one path or pattern."""
 
     has_files: bool
+    """False if no file has matched."""
     parts: Sequence[tuple[str, int]]
-    """The files on the node, each with the offset from which it counts."""
+    """The files on the node that make up the copy, in order, each with the offset at which to begin
+    reading. The bytes before that are from before the run, or are in another part too."""
     lost: Sequence[str]
     """A line for each piece that is missing."""
 
@@ -33,7 +35,9 @@ class OwnLogs:
 
     cluster: Cluster
     _patterns: dict[str, Sequence[str]] = field(default_factory=dict)
+    """By node, the paths and glob patterns that it follows, which means that it copies them."""
     _copies: dict[str, Mapping[str, Any]] = field(default_factory=dict)
+    """By node and pattern, a `FollowedLog` as JSON. Each node is asked only once."""
 
     def begin(self, specs: Specs) -> None:
         """Tell the nodes which logs to follow, before the daemons start. Raises: HarnessError."""
@@ -42,6 +46,7 @@ class OwnLogs:
             patterns: list[str] = []
             for daemon in daemons:
                 for pattern in daemon.logs:
+                    # Some clusters collect only a daemon's output, and none of its files.
                     if pattern in cluster.log_paths(node, daemon) and pattern not in patterns:
                         patterns.append(pattern)
 

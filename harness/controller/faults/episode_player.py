@@ -13,7 +13,8 @@ faults took hold. The player estimates these counts during the run, and in doubt
 episode. Do not change how it counts: the same seed would then get other faults than in earlier
 releases.
 
-Methods that return `Waiting` yield whenever they have to wait; see `pacer.py`.
+Methods that return `Waiting` are generators. They yield whenever they have to wait, and check their
+condition again when they are resumed.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ class Overtime:
     replaces_schedule: bool
     """The episodes are the run's faults. Otherwise only spare ones are added to its schedule."""
     failover_s: float
+    """The failover time: how long the system may need to serve again after it loses a node."""
     min_successes: int
     """How many operations must succeed during faults."""
     optional: Collection[str]
@@ -92,7 +94,12 @@ class _SuccessesInFaults:
 
 
 class EpisodePlayer:
-    """The `Player` of a run with drawn or given faults."""
+    """Decides which faults come next, and whether the load may end.
+
+    The pacer resumes `play` again and again, which adds faults to the scheduler. Each change of a
+    fault comes back through `note_fault_state`. At its time limit, the load goes on for as long as
+    `explain_unfinished` names a shortfall, but at most until `latest_end_s`.
+    """
 
     def __init__(
         self,
@@ -109,6 +116,7 @@ class EpisodePlayer:
         self._episodes = episodes
         self._count_successes = count_successes
         self._failover_s = overtime.failover_s * pacer.pace
+        # If the run keeps its own schedule, it has no regular episodes.
         self._later_episodes = iter(episodes if overtime.replaces_schedule else ())
         self._next_episode = next(self._later_episodes, None)
 
@@ -186,6 +194,7 @@ class EpisodePlayer:
     def _play_episode(self, episode: Episode) -> Waiting[None]:
         """Schedule an episode's faults, and wait until they are over."""
         end_s = math.inf if episode.is_required else self._pacer.time_limit_s
+        # The main fault starts now. Others are left out if they would start after `end_s`.
         faults = episode.at(self._pacer.now_s(), end_s)
         main_fault = faults[0]
         if episode.is_required:

@@ -58,53 +58,66 @@ def card(
     Control characters in the values are escaped here. Escaping HTML is left to the template.
 
     has_logs: whether it shows a picture, clues and logs, for which traces and logs are searched.
-    needs: the faults that shrinking has proved necessary, which replace the suspects.
+    needs: the faults that shrinking has proved necessary. Without them, the card's "context" names
+        the suspects: the faults that may have caused the anomaly.
     """
     glyphs = scene.glyphs
     (checker, anomaly), *others = group
     operations = anomaly.operations[:OPERATIONS_SHOWN]
     drawing = Drawing(operations, scene.evidence.origin_ns, scene.faults)
     proof = [_proof_text(item) for item in anomaly.evidence[:ROWS_SHOWN]]
-    edge_types = anomaly.edges or ("",) * len(anomaly.cycle)
     return {
-        **_words(anomaly, scene, needs),
+        **_describe_anomaly(anomaly, scene, needs),
         "name": glyphs.text(anomaly.name, 60),
         "count": len(group),
         "checker": glyphs.text(checker, 40),
         "context_label": "tested by shrinking" if needs else SUSPECTS,
-        "cycle": [
-            {
-                "name": f"T{index + 1}",
-                "text": transaction_text(
-                    anomaly.operations[index], glyphs, TRANSACTION_CELLS, named_elements(anomaly)
-                ),
-                "reason": glyphs.text(reason, EXPLANATION_LIMIT),
-                "type": kind,
-            }
-            for (index, reason), kind in zip(anomaly.cycle, edge_types, strict=True)
-        ],
-        "picture": _picture(anomaly, scene) if has_logs else None,
+        "cycle": _list_cycle_steps(anomaly, scene),
+        "picture": _build_picture(anomaly, scene) if has_logs else None,
         "graph": cycle_graph(anomaly),
-        "bars": [*_faults(scene, drawing), *_operations(anomaly, operations, scene, drawing)],
-        "breaks": drawing.breaks,
+        "bars": [
+            *_draw_faults(scene, drawing),
+            *_draw_operations(anomaly, operations, scene, drawing),
+        ],
+        "breaks": drawing.breaks,  # where the time axis leaves out a long gap
         "axis": drawing.axis(),
         "remarks": list(remarks(anomaly, operations, scene)) if operations else [],
-        "proof": proof,
+        "proof": proof,  # evidence other than operations, such as records of traces
         "more_proof": len(anomaly.evidence) - len(proof),
-        "order": anomaly.order and _order(anomaly.order, scene),
-        "clues": _clues(anomaly, scene) if has_logs else [],
-        "logs": _logs(anomaly, scene) if has_logs else [],
-        "others": [_words(other, scene, needs) for _, other in others],
+        "order": anomaly.order and _draw_legal_order(anomaly.order, scene),
+        "clues": _list_clues(anomaly, scene) if has_logs else [],
+        "logs": _list_log_rows(anomaly, scene) if has_logs else [],
+        "others": [_describe_anomaly(other, scene, needs) for _, other in others],
     }
 
 
-def _words(anomaly: Anomaly, scene: Scene, needs: str) -> Mapping[str, object]:
+def _list_cycle_steps(anomaly: Anomaly, scene: Scene) -> list[Mapping[str, object]]:
+    """Return the transactions that must each precede the next; empty if there is no such cycle.
+
+    Each has a name such as T1, and the reason and type (such as "ww") of its edge to the next.
+    """
+    glyphs = scene.glyphs
+    edge_types = anomaly.edges or ("",) * len(anomaly.cycle)  # earlier releases stored no types
+    return [
+        {
+            "name": f"T{index + 1}",
+            "text": transaction_text(
+                anomaly.operations[index], glyphs, TRANSACTION_CELLS, named_elements(anomaly)
+            ),
+            "reason": glyphs.text(reason, EXPLANATION_LIMIT),
+            "type": edge_type,
+        }
+        for (index, reason), edge_type in zip(anomaly.cycle, edge_types, strict=True)
+    ]
+
+
+def _describe_anomaly(anomaly: Anomaly, scene: Scene, needs: str) -> Mapping[str, object]:
     """Return the texts about an anomaly, which are shown even if it is not drawn."""
     return {
         "sentence": scene.glyphs.text(sentence(scene.account, anomaly), EXPLANATION_LIMIT),
         "explanation": scene.glyphs.text(anomaly.explanation, EXPLANATION_LIMIT),
         "context": scene.glyphs.text(needs) or scene.suspects(anomaly),
-        "command": scene.look_inside(anomaly),
+        "command": scene.look_inside(anomaly),  # opens a shell in an emulated run; else empty
         "steps": [
             (
                 scene.account.when(step),
@@ -116,32 +129,34 @@ def _words(anomaly: Anomaly, scene: Scene, needs: str) -> Mapping[str, object]:
     }
 
 
-def _picture(anomaly: Anomaly, scene: Scene) -> Mapping[str, object] | None:
+def _build_picture(anomaly: Anomaly, scene: Scene) -> Mapping[str, object] | None:
     """Return the table that illustrates this kind of anomaly; None if there is none."""
     picture = picture_of(scene.account, anomaly, scene.glyphs)
     if picture is None:
         return None
 
-    def shown(cell: Cell) -> tuple[str, str]:
+    def format_cell(cell: Cell) -> tuple[str, str]:
+        """Return the text of a cell, and its CSS classes."""
         style = cell.tone if cell.term is None else f"entry term-{cell.term % TERM_COLOURS}"
         return scene.glyphs.text(cell.text, TRANSACTION_CELLS), style
 
     return {
         "headings": [*map(scene.glyphs.text, picture.headings)],
-        "rows": [[*map(shown, row)] for row in picture.rows],
+        "rows": [[*map(format_cell, row)] for row in picture.rows],
         "caption": scene.glyphs.text(picture.caption),
         "notes": [*map(scene.glyphs.text, picture.notes)],
     }
 
 
-def _clues(anomaly: Anomaly, scene: Scene) -> Sequence[tuple[str, Sequence[Sequence[str]]]]:
+def _list_clues(anomaly: Anomaly, scene: Scene) -> Sequence[tuple[str, Sequence[Sequence[str]]]]:
+    """Return a heading and rows for each hint at the cause, such as unusual log lines."""
     return [
         (heading, [[scene.glyphs.text(cell, LINE_LIMIT) for cell in row] for row in rows])
         for heading, rows in clue_sections(scene.clues(anomaly))
     ]
 
 
-def _logs(anomaly: Anomaly, scene: Scene) -> Sequence[Sequence[str]]:
+def _list_log_rows(anomaly: Anomaly, scene: Scene) -> Sequence[Sequence[str]]:
     text = scene.glyphs.text
     return [
         (row.time, text(row.source, TEXT_CELLS), text(row.text, LINE_LIMIT), row.kind or "")
@@ -149,7 +164,7 @@ def _logs(anomaly: Anomaly, scene: Scene) -> Sequence[Sequence[str]]:
     ]
 
 
-def _order(order: LegalOrder, scene: Scene) -> Mapping[str, object]:
+def _draw_legal_order(order: LegalOrder, scene: Scene) -> Mapping[str, object]:
     """Return the rows of a longest legal order: operation, bar, its mark, and state.
 
     That is the longest order of operations that the checker could explain. A mark shows where each
@@ -158,13 +173,14 @@ def _order(order: LegalOrder, scene: Scene) -> Mapping[str, object]:
     operations = [*(step.operation for step in order.steps), order.blocked]
     drawing = Drawing(operations, scene.evidence.origin_ns)
     bars: list[Any] = [drawing.operation(item) for item in operations]
+    # The bar of an operation with an unknown outcome is open: it reaches the right edge.
     extents = [
         (bar["left"], WIDTH if bar["is_open"] else bar["left"] + bar["width"]) for bar in bars
     ]
     marks = [*marks_of(extents[:-1], gap=MARK_GAP), None]
     states = [*(step.state for step in order.steps), NOT_POSSIBLE]
     rows = [
-        {**_operation(item, scene), **bar, "mark": mark, "state": scene.glyphs.text(state)}
+        {**_label_operation(item, scene), **bar, "mark": mark, "state": scene.glyphs.text(state)}
         for item, bar, mark, state in zip(operations, bars, marks, states, strict=True)
     ]
     beginning = {"text": beginning_text(order), "state": scene.glyphs.text(order.state)}
@@ -177,7 +193,7 @@ def _proof_text(item: Value) -> str:
     return f"{UNICODE.key(node, 20)}: {record_text(item)}" if node else record_text(item)
 
 
-def _faults(scene: Scene, drawing: Drawing) -> Iterator[Mapping[str, object]]:
+def _draw_faults(scene: Scene, drawing: Drawing) -> Iterator[Mapping[str, object]]:
     """Yield the faults that overlap the operations."""
     for fault in scene.faults:
         place = drawing.fault(fault)
@@ -189,16 +205,18 @@ def _faults(scene: Scene, drawing: Drawing) -> Iterator[Mapping[str, object]]:
             yield {"text": text, "owner": owner, "kind": "fault", **place}
 
 
-def _operations(
+def _draw_operations(
     anomaly: Anomaly, operations: Sequence[Operation], scene: Scene, drawing: Drawing
 ) -> Iterator[Mapping[str, object]]:
+    """Yield a bar for each operation. Those of a cycle are labelled only by name, such as T1."""
     names = {index: f"T{index + 1} " for index, _ in anomaly.cycle}
     for index, item in enumerate(operations):
         named = {"text": names[index]} if index in names else {}
-        yield {**_operation(item, scene), **named, **drawing.operation(item)}
+        yield {**_label_operation(item, scene), **named, **drawing.operation(item)}
 
 
-def _operation(item: Operation, scene: Scene) -> Mapping[str, object]:
+def _label_operation(item: Operation, scene: Scene) -> Mapping[str, object]:
+    """Return the labels of an operation's bar, and as "kind" the CSS class that colours it."""
     node = "" if item.node is None else f" {scene.glyphs.text(item.node, 20)}"
     meanings = scene.account.meanings
     function = meanings[meanings.kind(item.f, item.argument)]

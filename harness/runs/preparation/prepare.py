@@ -347,6 +347,8 @@ def _collect_facts(
         added=traffic.added_operations,
     )
 
+    # `_wrap_workload` chose new keys if earlier runs may have left data. With a user's workload,
+    # the report then names that data as a possible cause of an anomaly.
     may_have_old_data = isinstance(workload, NewKeys)
     if may_have_old_data and is_users(components.named_workload):
         facts[OLD_DATA] = True
@@ -371,13 +373,16 @@ def _make_experiment(
     nemeses = components.nemeses
     named_workload = components.named_workload
     has_users_workload = is_users(named_workload)
+    # Whether a hunt may reuse the daemons and data of its previous run, with new keys. A user's
+    # workload must opt in: an application may remember more than keys, such as request tokens.
+    tolerates_old_data = components.workload.tolerates_old_data or not has_users_workload
     return Experiment(
         plan=plan,
         cluster=cluster,
         system=system,
         workload=components.workload,
         has_users_workload=has_users_workload,
-        tolerates_old_data=components.workload.tolerates_old_data or not has_users_workload,
+        tolerates_old_data=tolerates_old_data,
         workload_with_clients=named_workload if components.workload_has_own_clients else None,
         vocabulary=traffic.vocabulary,
         load=traffic.load,
@@ -392,6 +397,7 @@ def _make_experiment(
         worker_timeouts_s=choose_worker_timeouts(
             plan, components.readers, len(cluster.topology.client_nodes)
         ),
+        # What the run needs to go on past its time limit, if it has tested too little.
         overtime=plan_overtime(
             plan, system, cluster, checkers, nemeses, spare=components.spare_kinds
         ),
@@ -413,6 +419,7 @@ def _make_quorum(plan: Plan, system: System, cluster: Cluster, vocabulary: Vocab
     """Return how many nodes may fail while the system still promises to serve."""
     topology = cluster.topology
     facts = system.facts
+    # The promise is a number of nodes, or a description such as "minority".
     tolerates: object = system.tolerates_for(plan.workload, plan.parameters, topology)
     if not system.promises_failover(vocabulary):
         tolerates = 0
@@ -454,8 +461,10 @@ def _make_plan_facts(
         facts[ADDED_OPERATIONS] = [*added]
     if values is not None:
         facts[sizes.FACT] = json.decode(json.encode(values))
-    if plan.rate_hz and plan.operations is None:
+    replays_operations = plan.operations is not None
+    if plan.rate_hz and not replays_operations:
         facts["rate_hz"] = plan.rate_hz
+    # Some plans, such as old ones, retry no operations at the end, or test no failover.
     if not legacy.skips_retries(plan):
         facts[RETRIES_FACT] = {"timeout_s": float(plan.operation_timeout_s)}
     if not legacy.ignores_tolerates(plan):
@@ -481,15 +490,23 @@ def _wrap_workload(workload: Workload, plan: Plan, cluster: Cluster, readers: in
         workload = Replayed(workload, plan.operations)
     elif readers:
         workload = WithReaders(workload, readers)
-    # A user's system may not declare its data directories. With `plan.observes`, the run infers
-    # them. But hosts that all runs share (`exists_once`) keep such a directory if they cannot trace
-    # who created it, so data of an earlier run may still be there.
-    may_keep_old_data = plan.observes and cluster.cluster_kind.exists_once
-    if cluster.is_attached or (may_keep_old_data and not catalog.is_builtin("system", plan.system)):
+    if _may_have_old_data(plan, cluster):
         # The first key is taken from the clock, and advances by 10,000 a second. That must be
         # faster than a run uses keys, because the next run may follow at once.
         return NewKeys(workload, KeyRenaming(time.time_ns() // 100_000))
     return workload
+
+
+def _may_have_old_data(plan: Plan, cluster: Cluster) -> bool:
+    """Return whether the system may begin this run with data that earlier runs have left."""
+    if cluster.is_attached:
+        return True
+
+    # A user's system need not declare its data directories, since the run can infer them. But hosts
+    # that all runs share keep such a directory if they cannot trace who created it.
+    infers_data_dirs = plan.observes
+    has_shared_hosts = cluster.cluster_kind.exists_once
+    return infers_data_dirs and has_shared_hosts and not catalog.is_builtin("system", plan.system)
 
 
 def create_cluster_with_roles(
