@@ -51,8 +51,9 @@ class OutageFinder:
         kind: None for all operations. A kind that had not worked before the absence is skipped.
         """
         service = self._service
-        is_kind = self._service.select(kind, None)
-        if not (is_kind & service.is_ok & (service.ended_ns <= absence.from_ns)).any():
+        is_kind = service.select(kind, node=None)
+        worked_before = is_kind & service.is_ok & (service.ended_ns <= absence.from_ns)
+        if not worked_before.any():
             return
 
         # An outage of one kind ends with any reply that a healthy system may give, even a refusal.
@@ -62,10 +63,11 @@ class OutageFinder:
         )
         answered &= service.ended_without_client_bug
         failed = is_kind & service.shows_outage
+
+        # An answer to any client ends a series, but only the rest's clients can add a failure.
+        is_client_of_rest = mask_clients(service, absence.rest, in_absence)
         answer_rows = in_absence[answered[in_absence]]
-        failed_rows = in_absence[
-            failed[in_absence] & mask_clients(service, absence.rest, in_absence)
-        ]
+        failed_rows = in_absence[failed[in_absence] & is_client_of_rest]
 
         for series in self._split_at_answers(failed_rows, answer_rows):
             rows = series.rows
@@ -82,17 +84,21 @@ class OutageFinder:
             length_ns = int(service.started_ns[rows[-1]]) - from_ns
             if length_ns < least_ns:
                 continue
+            # How likely so many failures in a row are, going by the operations before them.
             chance = service.estimate_chance(len(rows), answered, failed, from_ns)
             if chance <= max_chance:
                 yield Outage(
                     kind=kind,
                     node=None,
                     rows=rows,
+                    # The time in which the system had to serve. Elsewhere that is a time without
+                    # faults, hence the name of the type.
                     period=QuietPeriod(
                         after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns
                     ),
                     from_ns=from_ns,
                     length_s=length_ns / NS,
+                    # Whether attempts kept failing after the recovery bound.
                     outlasts_bound=service.outlasts_bound(rows, from_ns),
                     served_again_ns=series.next_answer_ns,
                     chance=chance,
@@ -130,5 +136,7 @@ class OutageFinder:
     @cached_property
     def _is_timely_or_late_success(self) -> Booleans:
         """The successes, also those that came after their timeout."""
-        slow = np.array([invoke for _, invoke in self._service.late_successes])
-        return self._service.is_ok | np.isin(self._service.history.invoke_index, slow)
+        late_invoke_indexes = np.array([index for _, index in self._service.late_successes])
+        return self._service.is_ok | np.isin(
+            self._service.history.invoke_index, late_invoke_indexes
+        )

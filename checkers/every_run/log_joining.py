@@ -1,4 +1,14 @@
-"""Joins neighbouring matches in a log that are lines of the same crash report."""
+"""Joins neighbouring matches in a log that are lines of the same crash report.
+
+A *match* is a line that looks like a crash, with the report from that `line` to its `last_line`.
+Its pattern is either *built in*, for what runtimes such as Go's print, or declared by the system
+for its own fatal messages. One crash often gives several matches:
+
+    FATAL log is corrupt      the system's own pattern
+    panic: log is corrupt     a built-in pattern
+
+These become a single match, that of the panic, so that the crash is reported once.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +44,7 @@ def _merge_matches(earlier: LogMatch, later: LogMatch) -> LogMatch:
     is_announcement = not is_built_in(earlier.pattern) and is_built_in(later.pattern)
     later_says_more = is_announcement and not REPEATED_REPORT.search(later.text)
 
+    # A signature is the line by which a crash is recognised when it recurs.
     other_signatures = earlier.other_signatures
     if not is_built_in(later.pattern):
         other_signatures += (later.crash.signature,)
@@ -49,14 +60,17 @@ def _merge_matches(earlier: LogMatch, later: LogMatch) -> LogMatch:
 
 def _continues(earlier: LogMatch, later: LogMatch) -> bool:
     """Return whether a match is about the same crash as the report before it."""
-    if later.next_exit is not earlier.next_exit or later.line > earlier.last_line + MESSAGE_LINES:
+    has_exit_between = later.next_exit is not earlier.next_exit
+    is_far_below = later.line > earlier.last_line + MESSAGE_LINES
+    if has_exit_between or is_far_below:
         return False
     if later.line <= earlier.last_line:
         return True
     if REPEATED_REPORT.search(later.text):
         # A line such as "Aborted" echoes the crash before it. The same line twice is two crashes.
         return later.crash.signature != earlier.crash.signature
-    # A system's own fatal message and the runtime's report may be about the same crash.
+    # A system's own fatal message and the runtime's report are about the same crash if the daemon
+    # then exited, or if the report is a Go panic that repeats the message.
     has_own_message = not (is_built_in(earlier.pattern) and is_built_in(later.pattern))
     return has_own_message and (
         later.led_to_exit or is_panic_with_earlier_message(later.text, [earlier.text])

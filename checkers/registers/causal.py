@@ -3,7 +3,11 @@
 Three models, each checked by the bad patterns that characterise it for unique values (Bouajjani,
 Enea, Guerraoui and Hamza, "On verifying causal consistency", POPL 2017): causal consistency (CC),
 causal convergence (CCv), in which all sessions agree on one order of conflicting writes, and causal
-memory (CM).
+memory (CM), in which each session keeps to one such order of its own.
+
+The *past* of an operation is all that may have caused it: the earlier operations of its session,
+the write that it read, and their pasts in turn. CC forbids an operation to be in its own past, and
+a read to return a value that a write in its past had replaced.
 """
 
 from __future__ import annotations
@@ -39,15 +43,18 @@ class Causal(RegisterChecker):
         past = Past(case.accesses)
         missed = check_causal_order(case, past, findings)
         if missed is None:
-            return
+            return  # CC is violated, and `findings` has the anomalies
 
-        # The history has plain causal consistency. The other two models add a condition each.
+        # `missed` pairs each read with writes of its key that are in its past, and concurrent with
+        # the write that it returned. The read shows that these came first. CCv demands that such
+        # orders agree among all sessions, and CM within each session.
         if self.model == "ccv":
             findings.extend(find_conflicting_orders(case, past, missed))
         elif self.model == "cm":
             # Vector clocks are expensive with many sessions. Sequential consistency implies causal
             # memory, and is often quicker to confirm.
-            if past.program.has_many_chains and _is_sequential(past):
+            are_clocks_expensive = past.program.has_many_chains
+            if are_clocks_expensive and _is_sequential(past):
                 return
             findings.extend([*check_causal_memory(case, past, missed)])
 

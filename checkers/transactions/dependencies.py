@@ -64,6 +64,8 @@ def build_dependency_graph(
 
     The proof of an edge is the position of an element, or the encoded entry of an unseen append.
 
+    accesses: the `reads` and the `appends` of all transactions. Each of the two has parallel
+    arrays, among them `key` and `txn`. A transaction's number is its row, and also its node.
     guess: a time for each transaction, such as its start or its end. If it is given, the unseen
     appends to a key are assumed to have happened in the order of these times.
     has_time: whether the history has real-time order.
@@ -139,6 +141,7 @@ def is_write_proof(proof: int) -> bool:
 
 def _get_transactions(accesses: Accesses, entry: Integers) -> Integers:
     """Return the transaction of each append; `NONE` where the entry is negative."""
+    # The extra item makes -1 a valid index even if there are no appends.
     return np.where(entry >= 0, np.append(accesses.appends.txn, NONE)[entry], NONE)
 
 
@@ -153,6 +156,9 @@ def _add_unseen(
     """Order appends that took effect, but that no read shows, after all versions that were read.
 
     last_reads: the reads of their key's last version.
+
+    For example, T1 appends a, T2 reads [a], and T3 and T4 append elements that nobody reads. Then
+    T3 and T4 each get a WW edge from T1 and an RW edge from T2. Only a `guess` orders T3 and T4.
     """
     entry = order.unseen_appends
     if not len(entry):
@@ -173,6 +179,7 @@ def _add_unseen(
     edges.add(WW, last_writer[replaced_version], txn, encode_write_proof(entry))
 
     # They also follow the readers of that version, which is numbered by its index in `keys`.
+    # "Anti-dependency" is Adya's name for an RW edge.
     last_reads = last_reads[np.isin(accesses.reads.key[last_reads], keys)]
     reader = accesses.reads.txn[last_reads]
     read_version = np.searchsorted(keys, accesses.reads.key[last_reads])
@@ -221,9 +228,8 @@ def find_nonmonotonic_views(
     edges, owner = _build_operation_graph(accesses, order, state, guess=guess)
     shown = 0
     # RW edges cost 1 and all others 0, so the search prefers cycles with few RW edges.
-    for component in graphs.find_strong_components(edges.with_costs(edges.kind == RW))[
-        :MAX_COMPONENTS
-    ]:
+    components = graphs.find_strong_components(edges.with_costs(edges.kind == RW))
+    for component in components[:MAX_COMPONENTS]:
         if component.cost.any() and shown < SHOWN:
             cycle = Cycle.of(edges, graphs.shortest_cycle(component), owner)
             # A cycle that passes a transaction twice is not "simple". It contains a cycle without
@@ -319,6 +325,7 @@ class _OperationGraph:
         order = self._order
         reads = self._accesses.reads
         appends = self._accesses.appends
+        # A key has no order of versions if its reads conflict, as [a, b] and [b, a] do.
         is_ordered_key = np.ones(self._accesses.key_limit, np.bool_)
         is_ordered_key[reads.key[order.conflicting_reads]] = False
         has_order = is_ordered_key[reads.key]
@@ -330,6 +337,8 @@ class _OperationGraph:
         position = self._next_position[read]
         self.edges.add(RW, self._read_node[read], self._writer[position], position)
 
+        # A read of the last version missed all unseen appends. Going through the key's node saves
+        # an edge for each pair of such a read and such an append.
         last_read = np.flatnonzero(has_order & ~has_next)
         self.edges.add(RW, self._read_node[last_read], self._key_node[reads.key[last_read]])
         entry = order.unseen_appends

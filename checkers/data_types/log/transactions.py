@@ -7,6 +7,12 @@ that transaction's own polls.
 
 Each send and poll is a row of the history. Consecutive rows with the same `version` form one
 transaction, and a row without a version is a transaction by itself.
+
+Three things are reported:
+
+- `int-nonmonotonic-send`: a transaction sends a and then b to one log, and b gets the lower offset.
+- `precommitted-read`: a transaction polls its own send too early.
+- `G1c`: a cycle, as when T1 polls b and then sends a, while T2 polls a and then sends b.
 """
 
 from __future__ import annotations
@@ -27,11 +33,47 @@ CYCLE_NAMES = ("G1c", "G1c-realtime")
 """The anomaly names for a cycle without real-time edges, and for a cycle that needs them."""
 
 
+class _Edges(NamedTuple):
+    """Edges as two columns of nodes. Each tail happened before its head."""
+
+    tail: Integers
+    head: Integers
+
+
+class _Graph:
+    """A directed graph. The methods import scipy themselves, because scipy is slow to load."""
+
+    def __init__(self, edges: list[_Edges], node_count: int) -> None:
+        from scipy.sparse import csr_array  # noqa: PLC0415
+
+        tail = np.concatenate([part.tail for part in edges])
+        head = np.concatenate([part.head for part in edges])
+        self._matrix = csr_array((np.ones(len(tail)), (tail, head)), (node_count, node_count))
+
+    def find_components(self) -> Integers:
+        """Return the number of each node's strongly connected component."""
+        from scipy.sparse import csgraph  # noqa: PLC0415
+
+        component: Integers = csgraph.connected_components(self._matrix, connection="strong")[1]
+        return component
+
+    def find_shortest_path(self, start: int, end: int) -> list[int]:
+        from scipy.sparse import csgraph  # noqa: PLC0415
+
+        _, predecessor = csgraph.breadth_first_order(self._matrix, start)
+        path = [end]
+        while predecessor[path[-1]] >= 0:
+            path.append(int(predecessor[path[-1]]))
+        return path[::-1]
+
+
 @dataclass(frozen=True, slots=True)
 class Transactions:
     """Checks the transactions of a record."""
 
     record: Record
+    """The history as arrays. `key` (the number of the log), `begin` and `end` have an item for each
+    row. `sent` and `polled` have a `row`, an `offset` and a `value` for each message."""
     first_row: Integers
     """By row, the first row of its transaction."""
     is_read_committed: bool
@@ -68,14 +110,15 @@ class Transactions:
         # after it has sent them.
         send, poll = self._find_deliveries(sends)
         is_own = first_row[send] == first_row[poll]
-        for at in np.flatnonzero(is_own & (self.is_read_committed | (poll < send))).tolist():
+        is_too_early = self.is_read_committed | (poll < send)
+        for at in np.flatnonzero(is_own & is_too_early).tolist():
             yield Violation("precommitted-read", (int(send[at]), int(poll[at])))
         yield from self._find_cycles(send[~is_own], poll[~is_own], proofs)
 
     def _nonmonotonic_sends(self) -> Iterator[Violation]:
         """Yield consecutive sends of one transaction to one log whose offsets decrease."""
         sent = self.record.sent
-        order = order_by((sent.row, self.record.key[sent.row]))
+        order = order_by((sent.row, self.record.key[sent.row]))  # by log, then by row
         row = sent.row[order]
         offset = sent.offset[order]
         is_same_log = np.diff(self.record.key[row]) == 0
@@ -159,6 +202,8 @@ class Transactions:
         """Return edges that lead from each successful row to all that began after its end.
 
         They pass through a chain of further nodes, one for the moment at which each row began.
+        A row leads to the first moment after its end, and a moment to its row and the next moment.
+        That takes three edges for each row, instead of one for each pair of rows.
         """
         record = self.record
         row_count = len(node)
@@ -170,40 +215,6 @@ class Transactions:
             _Edges(moment_node[:-1], moment_node[1:]),
             _Edges(moment_node, node),
         ]
-
-
-class _Edges(NamedTuple):
-    """Edges as two columns of nodes. Each tail happened before its head."""
-
-    tail: Integers
-    head: Integers
-
-
-class _Graph:
-    """A directed graph. The methods import scipy themselves, because scipy is slow to load."""
-
-    def __init__(self, edges: list[_Edges], node_count: int) -> None:
-        from scipy.sparse import csr_array  # noqa: PLC0415
-
-        tail = np.concatenate([part.tail for part in edges])
-        head = np.concatenate([part.head for part in edges])
-        self._matrix = csr_array((np.ones(len(tail)), (tail, head)), (node_count, node_count))
-
-    def find_components(self) -> Integers:
-        """Return the number of each node's strongly connected component."""
-        from scipy.sparse import csgraph  # noqa: PLC0415
-
-        component: Integers = csgraph.connected_components(self._matrix, connection="strong")[1]
-        return component
-
-    def find_shortest_path(self, start: int, end: int) -> list[int]:
-        from scipy.sparse import csgraph  # noqa: PLC0415
-
-        _, predecessor = csgraph.breadth_first_order(self._matrix, start)
-        path = [end]
-        while predecessor[path[-1]] >= 0:
-            path.append(int(predecessor[path[-1]]))
-        return path[::-1]
 
 
 def _trace_cycle(graph: _Graph, deliveries: _Edges, delivery: int) -> list[int]:

@@ -86,10 +86,14 @@ class Queue(HistoryChecker):
     choices: ClassVar = {"model": (None, *MODELS)}
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
+        # The record numbers each queue, and each *element*, which is one value in one queue. Its
+        # `enqueued` and `dequeued` pair rows of the history with elements. `found_empty_rows` has
+        # the dequeues that found nothing, and the successful drains.
         record = Record.of(history)
         if not len(record.dequeued.row) and not len(record.found_empty_rows):
             return unknown("nothing was dequeued")
 
+        # Counting how often each element went in and came out decides the two weaker models.
         totals = compare_counts(record, _find_final_empties(record, evidence))
         phrases = Phrases(evidence.origin_ns or 0)
         describe = _Descriptions(record, phrases)
@@ -129,6 +133,7 @@ class Queue(HistoryChecker):
         keys = np.setdiff1d(order.keys_with_repeats, ambiguous)
         if not len(keys):
             return unknown(*reasons)
+        # A real drain need not be one instant, so the search gets single dequeues instead.
         part = _WithoutDrains.of(record, keys)
         verdict = judge_by_specification(
             FifoQueue(),
@@ -142,6 +147,7 @@ class Queue(HistoryChecker):
 
 
 def _has_drained_sets(history: History) -> bool:
+    """Return whether a drain returned several elements as a set, which is stored as a dict."""
     results = map(history.result.value, np.flatnonzero(history.is_f("drain")).tolist())
     return any(isinstance(item, dict) and len(drained_elements(item)) > 1 for item in results)
 
@@ -295,16 +301,18 @@ class _Descriptions:
         return anomaly("false-empty" if taken else "lost-message", text, [*added, wrong, *taken])
 
     def _operations(self, events: Events, elements: Sequence[int]) -> list[Operation]:
+        """Return the operations in `events`, such as the enqueues, that have these elements."""
         rows = events.row[np.isin(events.element, elements)]
         return [self.record.history[row] for row in np.unique(rows).tolist()]
 
     def _last_empty(self, added: Operation) -> Operation:
         """Return the last operation that found or left the queue of this enqueue empty."""
         history = self.record.history
-        empty = self.record.found_empty_rows
-        key = self.record.key
+        empty_rows = self.record.found_empty_rows
+        queue_by_row = self.record.key
         row = int(np.searchsorted(history.invoke_index, added.invoke_index))
-        return history[int(empty[key[empty] == key[row]][-1])]
+        is_same_queue = queue_by_row[empty_rows] == queue_by_row[row]
+        return history[int(empty_rows[is_same_queue][-1])]
 
     def _value(self, element: int) -> str:
         return shown(self.record.look_up_value(element))
@@ -331,6 +339,10 @@ class _WithoutDrains:
     one that finds nothing. A drain with an unknown outcome may have taken any number of elements at
     any later time: it becomes as many dequeues with an unknown outcome as there are elements that
     were never dequeued.
+
+    For example, with a `stretch` of 8, a drain that began at index 5 and returned [a, b] becomes
+    dequeues of a at the indexes 40 to 41, of b at 42 to 43, and of nothing at 44 to 45. Dividing by
+    8 leads back to the drain.
     """
 
     record: Record

@@ -10,8 +10,6 @@ it. It is then lost if the system had settled; any other miss is a stale read.
 
 Throughout this module, `sets` is the `Contents` of the history. Reads are numbered, and
 `sets.read_row[read]` is a read's row in the history.
-
-If no add of a member began or succeeded, that time is `sets.window_end`, after all operations.
 """
 
 from __future__ import annotations
@@ -102,6 +100,8 @@ class Set(HistoryChecker):
         if is_final is not None:
             is_settled &= is_final[sets.read_row]
 
+        # `visibility` has the time from which each member is known to be present, because its add
+        # succeeded or a read returned it. `by_acknowledgement` counts only the adds.
         visibility = Visibility.of(sets)
         if history.is_f("remove").any():
             if self.consistency == READ_AFTER_WRITE:
@@ -116,12 +116,14 @@ class Set(HistoryChecker):
     ) -> Verdict:
         """Check sets that only grow. is_settled: by read, whether the system had settled."""
         sets = visibility.sets
+        # `missed` has parallel arrays, with an item for each member that a read wrongly lacks.
         missed = visibility.find_missed()
         is_lost = missed.for_good & _were_read_after_settling(sets, missed.member, is_settled)
 
         def missing(index: int) -> Description:
             return _describe_missing(visibility, missed, index)
 
+        # `Violations` takes the anomaly's name, its cases, and a function that describes one.
         findings = [
             Violations("lost-element", np.flatnonzero(is_lost), missing),
             *_find_impossible_elements(visibility),
@@ -141,6 +143,15 @@ class Set(HistoryChecker):
         self, visibility: Visibility, reasons: list[str], is_settled: Booleans
     ) -> Verdict:
         """Check sets from which elements are removed.
+
+        `Removals` finds three kinds of violation. In these examples no operations overlap:
+
+            add 1, remove 1, read {1}   read_after_removal
+            add 1, read {}              missing
+            add 1, read {}, read {1}    reappeared, and also missing
+
+        The last two are `Spans`: times in which a `member` was certainly present, each with the
+        `row` of the operation that shows this.
 
         Under eventual consistency, a missing element is reported only if no removal of it can have
         taken effect.
@@ -183,6 +194,8 @@ def _were_read_after_settling(sets: Contents, members: Integers, is_settled: Boo
     """Return which members' sets were read after the system had settled, and after their add."""
     if is_settled.all():
         return np.ones(len(members), np.bool_)
+    # `sets.windows` has for each row the number of its key, and when it began and ended. These
+    # times can be compared only within one key.
     settled_rows = sets.read_row[is_settled]
     last_read_begin_by_key = np.full(int(sets.windows.key.max()) + 1, -1)
     np.maximum.at(
@@ -225,6 +238,7 @@ def _compute_stats(visibility: Visibility, missed: Missed) -> Mapping[str, Value
     """
     sets = visibility.sets
     history = visibility.sets.history
+    # `add_acknowledged` has a time for each member, and `window_end` stands for "never".
     acked = sets.add_acknowledged < sets.window_end
     is_read = sets.read_results.reader_count > 0
     stats: dict[str, Value] = {

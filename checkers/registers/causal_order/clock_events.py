@@ -50,7 +50,18 @@ class Events:
 
 
 def build_events(program: Program, target: Integers, source: Integers) -> Events:
-    """Turn edges into events, and link each event to the previous one."""
+    """Turn edges into events, and link each event to the previous one.
+
+    program: for each entry its session, its position, and whether it is detached.
+
+    The example at the top of the module goes through these values:
+
+                              previous      last_by_entry of cas(2, 3)
+        after the sessions    [0, 1, 2, 3]  1, the last event of its session before it
+        after the branches    [0, 1, 1, 3]  4
+
+    There `attached_count` is 2, `first_indexes` is [0], and `branch_indexes` is [2].
+    """
     target, source = _list_events(program, target, source)
     event_count = len(target)
     attached_count = int((~program.detached[target]).sum())

@@ -37,30 +37,40 @@ class OutOfBudgetError(Exception):
 
 
 class Search:
-    """Searches for an order. budget: limit on steps."""
+    """Searches for an order.
+
+    past: the operations (`accesses`), their order in each session (`program`), and the other
+    `edges` of causal order, such as from a write to its reads.
+    budget: limit on steps.
+    """
 
     def __init__(self, past: Past, budget: int) -> None:
         accesses = past.accesses
         program = past.program
         self._budget = self._steps_left = budget
 
+        # These lists have an item for each entry. A compare-and-set both reads and writes.
         keys = np.unique(accesses.key, return_inverse=True)[1]
         self._key = keys.tolist()
         self._key_count = int(keys.max()) + 1
         self._source = accesses.source.tolist()
+        """For an entry that reads, the value that it returned: the entry of its write, or -1."""
         self._reads = accesses.reads.tolist()
         self._writes = accesses.writes.tolist()
 
         self._session: list[int] = program.session.tolist()
         self._position: list[int] = program.position.tolist()
         self._sessions: list[list[int]] = [[] for _ in range(accesses.session_count)]
+        """For each session, its entries in order, without the detached ones."""
         for entry in program.order.tolist():
             self._sessions[self._session[entry]].append(entry)
         self._detached = np.flatnonzero(program.detached).tolist()
         self._bit = {entry: 1 << number for number, entry in enumerate(self._detached)}
 
         self._predecessors: dict[int, list[int]] = {}
-        for later, earlier in zip(*(ends.tolist() for ends in past.edges), strict=True):
+        """For an entry, those that must precede it for another reason than its session's order."""
+        later_entries, earlier_entries = past.edges
+        for later, earlier in zip(later_entries.tolist(), earlier_entries.tolist(), strict=True):
             self._predecessors.setdefault(later, []).append(earlier)
 
     def run(self) -> bool:
