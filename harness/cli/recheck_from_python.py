@@ -35,6 +35,8 @@ class RecheckRequest:
     plan: Plan
     symptom: Symptom
     measured: Tally | None
+    """How often the plan failed while it was being shrunk, such as in 3 of 10 runs; None if it was
+    not shrunk. This decides how many runs must pass before the finding counts as gone."""
     store: Path
     time_limit_s: float | None
     workers: int
@@ -48,7 +50,7 @@ def recheck_with(request: RecheckRequest) -> Recheck:
         request_file = Path(folder, "request")
         answer_file = Path(folder, "answer")
         request_file.write_bytes(pickle.dumps(request))
-        call_main(__name__, answer_file, [str(request_file)])
+        call_main(__name__, answer_file, [str(request_file)])  # runs `main` below in a child
         answer: Recheck | str = pickle.loads(answer_file.read_bytes())
     if isinstance(answer, str):
         raise HarnessError(answer)
@@ -57,12 +59,14 @@ def recheck_with(request: RecheckRequest) -> Recheck:
 
 def _recheck_here(request: RecheckRequest) -> Recheck:
     plan = request.plan
-    kind = kind_of(request.plan.cluster)
+    cluster_kind = kind_of(plan.cluster)
     # Tests of earlier releases have paths such as tests/../bin, and hosts have no folder `tests`.
     mounts = tuple(map(os.path.normpath, plan.mounts))
     plan = replace(plan, home=plan.home and os.path.normpath(plan.home), mounts=mounts)
-    prepare_machine(kind, PlanOptions(cluster=plan.cluster), plan)
-    enter_network(kind)
+
+    # Install and download first: in the cluster's private network that may be impossible.
+    prepare_machine(cluster_kind, PlanOptions(cluster=plan.cluster), plan)
+    enter_network(cluster_kind)
     from splitbrain.shrinking.excerpts import always_played  # noqa: PLC0415 - in that network
     from splitbrain.shrinking.recheck import recheck  # noqa: PLC0415
 
@@ -71,7 +75,7 @@ def _recheck_here(request: RecheckRequest) -> Recheck:
     if plan.scenarios and not plan.plays_scenarios:
         advice = "name their kinds in `nemeses`, and give no `schedule`"
         raise HarnessError("the scenarios of this plan would not be played", advice=advice)
-    prepare(plan)
+    prepare(plan)  # only to raise now if the plan names something that cannot be used
     return recheck(
         plan,
         request.symptom,

@@ -2,7 +2,15 @@
 
 A missing sync, a leader that answers while it is cut off, and a follower that catches up wrongly
 all show as `stale-read`. What differs is how the anomaly's operations relate to the faults:
-which node was asked, and whether it was away at that moment. A trigger is such a relation.
+which node was asked, and whether it was away at that moment. A trigger is such a relation:
+
+    ANY                  no fault can have caused the anomaly
+    POWER_CUT, CLOCK...  a fault with that effect; the table `EFFECTS` has each effect's trigger
+    FULL_CRASH           all nodes were down at once
+    ISOLATED_READ        a node answered a read while it was cut off or paused
+    LAGGING_NODE         the node that answered a read had been away during a write
+    INTERRUPTED_REQUEST  a write was refused, stalled, or has an unknown outcome
+    OUTAGE               a node was away, and nothing more exact is known
 
 Triggers are coarse on purpose. A partition, a pause and a crash can each depose a leader, so a bug
 that needs a failover would otherwise be three findings. Where the evidence allows several triggers,
@@ -38,7 +46,9 @@ _AWAY = _ISOLATING | STOPPING_EFFECTS
 DAMAGE_TRIGGERS = frozenset(EFFECTS[effect].trigger for effect in LASTING_EFFECTS) | {
     Trigger.FULL_CRASH
 }
-"""The triggers that can destroy data by themselves."""
+"""The triggers that can destroy data by themselves. A *lasting* effect, such as a disk error,
+changes what a node has stored."""
+
 # A write is assumed to have waited for a retry or an election if it took at least `_STALLED_NS`,
 # and also at least `_STALLED_FACTOR` times as long as the quickest operation of the proof. Hardly
 # any system retries or elects sooner.
@@ -52,10 +62,15 @@ def infer_triggers(
     node_count: int,
     meanings: Meanings = BUILT_IN_MEANINGS,
 ) -> tuple[Trigger, ...]:
-    """Return the triggers that fit an anomaly, the likeliest first; there is at least one."""
+    """Return the triggers that fit an anomaly, the likeliest first; there is at least one.
+
+    meanings: which of the workload's operations read, and which write.
+    """
     suspects = suspects_of(anomaly, faults, period_of(anomaly, meanings))
     if not suspects:
         return (Trigger.ANY,)
+    # Outages and crashes have no wrong answer to examine. A crash is recognised by its signature,
+    # which is its message and innermost stack frames.
     if anomaly.name in OUTAGES or anomaly.signature:
         return tuple(dict.fromkeys(_find_crash_triggers(anomaly, suspects)))
     nearest = _select_nearest(suspects)
@@ -99,9 +114,9 @@ def imply_different_causes(left: Sequence[Trigger], right: Sequence[Trigger]) ->
 def _select_nearest(suspects: Sequence[Suspect]) -> Sequence[Suspect]:
     """Return the suspects that are at least as near to the anomaly as the nearest serious one.
 
-    A fault is serious unless its effect is in `MILD_EFFECTS`. Its distance is 0 if it overlaps the
-    anomaly, 1 if it is the last fault before that, and so on. If all suspects are mild, return them
-    all.
+    A *mild* fault, such as a slow disk, only makes races more likely. All others are serious. The
+    distance of a fault is 0 if it overlaps the anomaly, 1 if it is the last fault before that, and
+    so on. If all suspects are mild, return them all.
     """
     nearest = min(
         (item.distance for item in suspects if item.effect not in MILD_EFFECTS), default=inf
@@ -158,6 +173,7 @@ def _find_wrong_answer_triggers(
 
 def _classify_fault(suspect: Suspect, node_count: int) -> Trigger:
     trigger = EFFECTS[suspect.effect].trigger
+    # `hit` returns the nodes that had an effect. A rolling fault takes them down one by one.
     down_at_once = 1 if suspect.fault.is_rolling else len(suspect.fault.hit(Effect.ENDS_PROCESS))
     if trigger is Trigger.OUTAGE and down_at_once >= node_count:
         return Trigger.FULL_CRASH

@@ -35,7 +35,12 @@ from splitbrain.planner.tries import Tries
 
 
 def list_new_kinds(run: RunContext, tries: Tries) -> Sequence[FaultKind]:
-    """Return corruption, if the run has it, and each kind that has not come yet."""
+    """Return corruption, if the run has it, and each kind that has not come yet.
+
+    The most urgent kind is first. Corruption is listed even if it was tried before, because a run
+    that has it was set aside for it. Thread pauses are never listed: `scenario_chooser.py` plans
+    them apart from the other faults.
+    """
     by_name: dict[str, FaultKind] = {}
     for kind in run.kinds:  # the role that matters most comes first
         is_new = tries.by_kind[kind.name] == 0 and not _is_other_way_to_crash(run, kind)
@@ -57,6 +62,8 @@ def _rank_new_kind(kind: FaultKind) -> tuple[bool, ...]:
     """Return a sort key by which the most urgent kind is the greatest."""
     is_corruption = kind.effect == CORRUPTION
     is_from_user = not kind.is_built_in
+    # `seldom_matters` is true of stress and DNS faults, and of slow kinds such as a rolling
+    # restart, whose effect a quicker kind has too.
     can_wait = kind.is_trap or kind.seldom_matters
     is_productive = kind.effect in PRODUCTIVE_EFFECTS
     causes_failovers = kind.effect in SILENCING_EFFECTS  # the hunt should time those early
@@ -80,7 +87,7 @@ def opens_run(run: RunContext, kind: FaultKind) -> bool:
     it is so for all kinds, since there are no failovers that they would delay.
     """
     if run.profile.has_chains:
-        return not kind.is_built_in  # the run is reserved for chains of failovers
+        return not kind.is_built_in  # the run is reserved for deposing one leader after another
     is_single = run.profile.uses_one_node or not run.has_peers
     often_finds_bug_alone = (
         kind.effect in (CORRUPTION, *PRODUCTIVE_EFFECTS) and not kind.seldom_matters

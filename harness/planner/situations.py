@@ -226,7 +226,8 @@ def can_bring_about(kind: FaultKind, situation: Situation) -> bool:
         return False
     if situation.state is State.AT_FILE:
         return kind.is_trap
-    if (kind.is_trap or kind.runs_alone) and situation.state is not State.SERVING:
+    needs_own_scenario = kind.is_trap or kind.runs_alone
+    if needs_own_scenario and situation.state is not State.SERVING:
         return False
     if situation.state is State.PARTIAL and not kind.can_deliver_partly:
         return False
@@ -237,7 +238,11 @@ def can_bring_about(kind: FaultKind, situation: Situation) -> bool:
 
 
 def weigh_situations(kinds: Sequence[FaultKind], weights: Weights) -> dict[Situation, float]:
-    """Return the situations that these kinds can bring about, each with its weight."""
+    """Return the situations that these kinds can bring about, each with its weight.
+
+    A `FaultKind` is a nemesis for the nodes of one role. Its `design` says how these nodes work
+    together, for example whether another one may take over from the leader.
+    """
     weighted: dict[Situation, float] = {}
     for kind in kinds:
         if kind.is_trap and kind.operations:
@@ -286,6 +291,8 @@ def _list_states(
         yield _WeightedState(State.OVERLAPPING, weights.overlapping)
 
     role_kinds = filter_by_role(kinds, kind.role)
+    # Several kinds may have one effect, as `kill` and `stop` do. The *simplest* is the first that
+    # can be aimed and is not a trap. Only that one is used to depose leader after leader.
     if (
         who == LEADER
         and kind.can_chain
@@ -293,6 +300,8 @@ def _list_states(
     ):
         yield _WeightedState(State.CHAIN, weights.chain_share)
 
+    # A node is made idle by dropping the packets of its clients. `powers` names what the harness
+    # can do on this cluster.
     can_cut_clients = "clients" in kind.context.powers and _can_cause_any(role_kinds, PACKETS)
     if kind.effect == CRASH and who == ONLY_NODE and can_cut_clients:
         yield _WeightedState(State.IDLE, weights.idle_runs)
@@ -324,6 +333,7 @@ def _get_serving_weight(effect: str, weights: Weights) -> float:
 
 
 def _may_take_node_out(kind: FaultKind) -> bool:
+    """Return whether a kind may keep a node from taking part. One of unknown effect may."""
     return Effect.UNKNOWN in kind.effects or kind.effect in (*SILENCING_EFFECTS, POWER_CUT)
 
 

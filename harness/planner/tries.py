@@ -1,4 +1,8 @@
-"""Counts how often a hunt has tried each situation and each kind of fault."""
+"""Counts how often a hunt has tried each situation and each kind of fault.
+
+The planner prefers what has been tried least. It takes the counts of earlier runs from
+`count_tries`, and calls `Tries.add` for each scenario that it plans for the next run.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +55,9 @@ class Tries:
 
         They are counted together because such operations, like the write and the rename of a file,
         occur together.
+
+        point: the situation of a crash at a file operation, whose name is in its field `other`.
+        kind: the fault that crashes there. Its `operations` are all those at which it can do so.
         """
         names = {other.name for other in kind.operations if other.files == operation.files}
         return sum(
@@ -68,6 +75,7 @@ def count_tries(
 ) -> Tries:
     """Return the tries so far, for a run with these kinds of fault.
 
+    knowledge: what the hunt has learned from its finished runs.
     expected: what unfinished runs will probably play. It counts too, so that parallel runs differ.
     """
     by_situation = knowledge.count_by_situation()
@@ -97,8 +105,10 @@ def _count_by_kind(
         if situation.who != ONLY_NODE and situation.state is not State.THROUGHOUT
     }
     for kind in kinds:
-        if knowledge.missed_runs_by_kind[kind.name] >= KIND_ATTEMPTS:
+        keeps_missing = knowledge.missed_runs_by_kind[kind.name] >= KIND_ATTEMPTS
+        has_several_nodes = len(kind.context.nodes) > 1
+        if keeps_missing:
             counts[kind.name] += 1
-        elif len(kind.context.nodes) > 1 and kind.effect not in effects_on_cluster:
+        elif has_several_nodes and kind.effect not in effects_on_cluster:
             counts[kind.name] = 0
     return counts

@@ -46,6 +46,11 @@ class LocalCommands:
     ) -> tuple[int | None, bytes]:
         """Return a command's exit status or None if it was killed, and the end of its output.
 
+        record: gets the assertions that the command reported through an SDK of Antithesis. Such an
+        SDK writes them as JSON lines to a file, which it finds through the environment `variables`.
+
+        All commands of a run share one TMPDIR, but each has its own folder for assertions.
+
         Raises: OSError if it cannot be started.
         """
         shared = Path(self._folder.name, "tmp")
@@ -68,12 +73,17 @@ class LocalCommands:
             if process.returncode == keeper.CANNOT_START:
                 raise OSError(answer.decode(errors="replace"))
             # The keeper leaves a numbered file for each program that opened the file of assertions.
-            record(_assertions(*sorted(Path(scratch).glob("[0-9]*")), file))
+            record(_read_assertions(*sorted(Path(scratch).glob("[0-9]*")), file))
         # The keeper prints the exit status on the first line, or nothing there after a kill.
         status, _, output = answer.partition(b"\n")
-        return (int(status) if status and not process.returncode else None), output
+        has_keeper_failed = bool(process.returncode)
+        if has_keeper_failed or not status:
+            return None, output
+        return int(status), output
 
     def close(self) -> None:
+        """Make the keepers kill their commands, wait for them, and remove the folder."""
+        # Leaving this block closes both sockets, and waits for the cleaner.
         with self._cleaner, self._controller_end, self._children_end:
             self._cleaner.kill()
             self._controller_end.shutdown(socket.SHUT_WR)
@@ -92,7 +102,7 @@ class LocalCommands:
         )
 
 
-def _assertions(*files: Path) -> Iterator[Assertion]:
+def _read_assertions(*files: Path) -> Iterator[Assertion]:
     for file in files:
         try:
             with file.open("rb") as lines:

@@ -54,6 +54,10 @@ for path in sys.argv[2:]:
 class ContainerDaemons(AgentDaemons):
     """One daemon for each node: its container.
 
+    The base class injects and heals the faults. Under its `_lock`, it keeps the daemons of each
+    node in `_specs`, and the faults that hold each (node, daemon) in `_layers`. This class changes
+    how a daemon is started, and how its readiness is checked.
+
     start_container: starts the container of a node unless it runs, moves the agent beside it, and
         returns whether it did.
     """
@@ -65,7 +69,7 @@ class ContainerDaemons(AgentDaemons):
         engine: Engine,
         start_container: Callable[[str], bool],
     ) -> None:
-        super().__init__(host, addresses, {})
+        super().__init__(host, addresses, environment={})
         self._container_host = host
         self._engine = engine
         self._start_container = start_container
@@ -80,6 +84,8 @@ class ContainerDaemons(AgentDaemons):
         host = self._container_host(node)
         base = f"{self._engine.prefix}/containers"
         container = host.container
+        # Sidecars are containers that share this one's network. They lose it when this one ends, so
+        # they are restarted after it.
         api_paths = [
             f"{base}/{container.id}/start",
             *(f"{base}/{sidecar}/restart" for sidecar in host.sidecars),
@@ -106,6 +112,7 @@ class ContainerDaemons(AgentDaemons):
 
     @override
     def last_lines(self, node: str, name: str) -> str:
+        # `OUTPUT` is the path under which the host offers the container's standard streams.
         return fatal_lines(self._container_host(node).get(OUTPUT)[-READ_BYTES:], last=1)
 
     def restart_crashed(self, down: threading.Event) -> None:
@@ -169,7 +176,8 @@ class ContainerDaemons(AgentDaemons):
             reason = lack_of(self._engine, host.container) if host.is_up() else "it has ended"
             if reason and not host.is_up():
                 raise make_error("has ended")
-            return None if self._is_given_up() else reason
+            has_other_node_failed = self._is_given_up()
+            return None if has_other_node_failed else reason
 
         def make_error(why: str) -> DaemonStartError:
             return DaemonStartError(f"{node}: the container {why}: {fatal_lines(host.get(OUTPUT))}")

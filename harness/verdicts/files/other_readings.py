@@ -12,11 +12,6 @@ change the verdict:
 - `other_readings` follow an invalid verdict, and might explain its anomalies.
 - `stricter_readings` follow a valid verdict, and use answers that the first reading ignored.
 - `readings_of_deletes` follow a valid verdict too; at least one of them must be valid.
-
-`imported.ignored` holds the fields of the file that the importer did not use. Its entry `VALUE`
-holds the values in the completion records of writes. `RESULT` is the name by which `--field` refers
-to what the database answered to a change, such as a write or a delete. `file.test` holds what is
-known about the Jepsen test that produced the file.
 """
 
 from __future__ import annotations
@@ -108,6 +103,8 @@ def other_readings(
     yield from _propose_initial_values(file, reading, options, anomalies, suspects)
     yield from _propose_log_conventions(file, reading, options)
     yield from _propose_weaker_level(file, reading, options)
+    # `ignored` has the fields of the file that the importer did not use. Its entry `VALUE` has the
+    # values in the completion records of writes.
     if options.written is None and VALUE in file.imported.ignored:
         yield OtherReading(
             replace(options, written="completed"),
@@ -132,6 +129,8 @@ def stricter_readings(
             "--errors observed",
             "--errors dropped",
         )
+    # `RESULT` is the name by which `--field` refers to what the database answered to a write or a
+    # delete. If it is in `options.fields`, the user has said what these answers mean.
     is_undecided = (
         options.written is None and RESULT not in options.fields and VALUE in imported.ignored
     )
@@ -228,6 +227,8 @@ def _propose_initial_values(
                 is_evident=text in ZERO_VALUES and count_reads_before_writes(history, value) > 1,
             )
 
+    # Keys may also have begun with different values, unless the Jepsen test that produced the file
+    # (`file.test`) names one initial value for all.
     has_read_of_unwritten_value = any(anomaly.name == "thin-air-read" for anomaly in anomalies)
     if (
         has_read_of_unwritten_value
@@ -301,6 +302,7 @@ def _was_read_before_counting(history: History, value: Value) -> bool:
     accesses = Accesses.of(history)
     reads = accesses.is_read & mask_equal(history.result, value)
     changes = accesses.is_change & np.isin(accesses.key_number, accesses.key_number[reads])
+    # Without any such read, this is `OPEN`, an index after all others.
     first_read_end = history.complete_index[reads].min(initial=OPEN)
     return bool(changes.any() and first_read_end < history.invoke_index[changes].min())
 
@@ -375,7 +377,11 @@ def _propose_weaker_level(
 def _propose_ignored_field(
     file: HistoryFile, reading: Reading, options: CheckOptions
 ) -> Iterator[OtherReading]:
-    """Yield the readings in which an ignored field is the key, the value or a flag of success."""
+    """Yield the readings in which an ignored field is the key, the value or a flag of success.
+
+    A *guess* is one of these meanings, with a test of whether a field's content fits it. For
+    example, a field that has only 0 and 1 may say whether the operation succeeded.
+    """
     if options.preloaded:
         return
 

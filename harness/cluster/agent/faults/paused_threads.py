@@ -32,7 +32,9 @@ from ..tool import RefusedError
 from . import file_trap
 
 INTENT = "paused_threads"
+"""The name of this kind of fault, both for the tracer and in the node's record of what to heal."""
 Place = Union[breakpoints.Site, str]
+"""A `Site` is a tuple: the digest of a program or library, and an instruction's offset in it."""
 
 # The refill rate and the capacity of the token bucket in `_WatchedCalls`. Stops at system calls are
 # limited because each one delays its thread.
@@ -45,7 +47,7 @@ def reason(request: dict[str, Any]) -> dict[str, Any]:
     """Return why threads cannot be paused here, or null: {"reason": ...}."""
     if (machine := os.uname().machine) != "x86_64":
         return {"reason": f"threads are paused on x86-64 only, and this is {machine}"}
-    return file_trap.reason(request)
+    return file_trap.reason(request)  # that fault needs ptrace too
 
 
 def programs(request: dict[str, Any]) -> dict[str, Any]:
@@ -93,9 +95,17 @@ def read_program(request: dict[str, Any]) -> dict[str, Any]:
 def pause(request: dict[str, Any]) -> dict[str, Any]:
     """Begin to pause threads; return the first report.
 
-    request: "layer"; the fields of `ThreadPause`; "seed"; "daemons"; "sites": offsets by digest;
-        "calls": patterns of the places among system calls, by daemon; "counts": pairs of a place
-        and its earlier pauses.
+    The fields of the request:
+
+    "layer", "seed": the fault's layer, and the seed of its random choices.
+    "daemons": the names of the daemons whose threads pause.
+    "sites": for the digest of each file, the offsets of its breakpoints.
+    "calls": for each daemon, patterns of the places at system calls, such as "before send" or "*".
+    "counts": pairs of a place and the number of its earlier pauses.
+    "once": whether there is just one pause, which lasts until healing.
+    "rare_s": how long that one pause waits for a place that is rarely reached.
+    "least_ms", "most_ms": the range of the lengths of pauses, without "once".
+    "share": the fraction of the time that those pauses may cost together.
     """
     paths.intend(INTENT)
     return tracing.begin(INTENT, request)
@@ -194,102 +204,6 @@ class _ProgressMeter:
         return rate_in_pause / average_rate
 
 
-class Pauses:
-    """The `Job` of one layer."""
-
-    def __init__(self, request: dict[str, Any], tracer: Tracer) -> None:
-        self._tracer = tracer
-        now_s = time.monotonic()
-        self._calls = _WatchedCalls(request["calls"], now_s)
-        sites = [(digest, at) for digest, offsets in request["sites"].items() for at in offsets]
-        self._sites = frozenset(sites)
-        self.daemons = request["daemons"]
-        self.held: set[int] = set()
-        self.has_breakpoints = bool(sites)
-        self.stops_at_calls = self._calls.are_watched
-        self._chooser = _make_pause_chooser(request, sites, now_s)
-        self._pause_by_thread: dict[int, _Pause] = {}
-        self._progress_meter = _ProgressMeter()
-        self._ever_reached: set[Place] = set()
-        self._unreported_places: list[tuple[Place, float]] = []
-        self._unreported_pauses: list[tuple[Place, float, float]] = []
-        tracer.breakpoints.arm(sites)
-
-    def handle_stop(self, stop: Stop, now_s: float) -> None:
-        place = stop.site if stop.site in self._sites else self._calls.place_of(stop)
-        if place is None:
-            return
-        if place not in self._ever_reached:
-            self._ever_reached.add(place)
-            self._unreported_places.append((place, now_s))
-        if stop.daemon not in self.daemons:  # another daemon with the same program
-            self._chooser.let_pass(place, now_s)
-        elif length_s := self._chooser.choose_pause(place, now_s):
-            self.held.add(stop.thread)
-            cpu_before_s = self._progress_meter.sample_cpu_s(stop.process, now_s)
-            self._pause_by_thread[stop.thread] = _Pause(
-                place, stop.process, now_s, length_s, cpu_before_s
-            )
-            self._unreported_pauses.append((place, now_s, length_s))
-
-    def advance(self, now_s: float) -> float:
-        """End the pauses that are over, and arm the next places; return when to be called again."""
-        for thread in list(self.held):
-            if self._pause_by_thread[thread].end_s <= now_s:
-                self._end_pause(thread, now_s)
-
-        due_places, next_due_s = self._chooser.due(now_s)
-        if due_places:
-            # A place that is a tuple is a breakpoint's `Site`. System calls need no arming.
-            due_sites = (place for place in due_places if isinstance(place, tuple))
-            self._tracer.breakpoints.arm(due_sites)
-
-        # An endless pause is the layer's only one, so after it no call needs watching.
-        ends_s = [pause.end_s for pause in self._pause_by_thread.values()]
-        has_endless_pause = math.inf in ends_s
-        self._calls.refill(now_s)
-        self.stops_at_calls = self._calls.are_watched and not has_endless_pause
-        return min(next_due_s, self._calls.resumes_s, *ends_s)
-
-    def _end_pause(self, thread: int, now_s: float) -> None:
-        """Release a thread. `Turns` has a budget of time, and is told what the pause has cost."""
-        self.held.remove(thread)
-        pause = self._pause_by_thread.pop(thread)
-        if isinstance(self._chooser, Turns):
-            progress = self._progress_meter.measure(pause, now_s)
-            self._chooser.settle_pause(pause.place, now_s - pause.began_s, progress)
-
-    def report(self, now_s: float) -> dict[str, Any]:
-        reached = [(place, now_s - at_s) for place, at_s in self._unreported_places]
-        pauses = [
-            (place, now_s - at_s, None if length_s == math.inf else length_s)
-            for place, at_s, length_s in self._unreported_pauses
-        ]
-        self._unreported_places = []
-        self._unreported_pauses = []
-        refusal = self._tracer.refusal
-        waits = f"its daemons cannot be traced: {refusal}" if refusal else None
-        return {"reached": reached, "pauses": pauses, "waits": waits, "now_s": now_s}
-
-
-JOB = Pauses
-
-
-def _make_pause_chooser(
-    request: dict[str, Any], sites: list[breakpoints.Site], now_s: float
-) -> Turns[Place] | OneTurn[Place]:
-    """Return `OneTurn` for one pause that lasts until healing, or `Turns` for many short ones."""
-    counts: dict[Place, int] = {
-        place if isinstance(place, str) else (place[0], place[1]): count
-        for place, count in request["counts"]
-    }
-    rng = random.Random(request["seed"])
-    if request["once"]:
-        return OneTurn(sites, counts, rng, now_s, rare_s=request["rare_s"])
-    lengths_s = (request["least_ms"] / 1000, request["most_ms"] / 1000)
-    return Turns(sites, counts, rng, now_s, lengths_s=lengths_s, share=request["share"])
-
-
 class _WatchedCalls:
     """Turns stops at system calls into places, and limits how many such stops there are.
 
@@ -346,3 +260,105 @@ class _WatchedCalls:
             fnmatch.fnmatchcase(place, pattern) for pattern in patterns
         )
         return place if is_wanted else None
+
+
+class Pauses:
+    """The `Job` of one layer."""
+
+    def __init__(self, request: dict[str, Any], tracer: Tracer) -> None:
+        self._tracer = tracer
+        now_s = time.monotonic()
+        self._calls = _WatchedCalls(request["calls"], now_s)
+        sites = [(digest, at) for digest, offsets in request["sites"].items() for at in offsets]
+        self._sites = frozenset(sites)
+        self.daemons = request["daemons"]
+        self.held: set[int] = set()
+        self.has_breakpoints = bool(sites)
+        self.stops_at_calls = self._calls.are_watched
+        self._chooser = _make_pause_chooser(request, sites, now_s)
+        self._pause_by_thread: dict[int, _Pause] = {}
+        self._progress_meter = _ProgressMeter()
+        self._ever_reached: set[Place] = set()
+        self._unreported_places: list[tuple[Place, float]] = []
+        self._unreported_pauses: list[tuple[Place, float, float]] = []
+        tracer.breakpoints.arm(sites)
+
+    def handle_stop(self, stop: Stop, now_s: float) -> None:
+        place = stop.site if stop.site in self._sites else self._calls.place_of(stop)
+        if place is None:
+            return
+        if place not in self._ever_reached:
+            self._ever_reached.add(place)
+            self._unreported_places.append((place, now_s))
+        if stop.daemon not in self.daemons:  # another daemon with the same program
+            self._chooser.let_pass(place, now_s)
+        elif length_s := self._chooser.choose_pause(place, now_s):
+            self.held.add(stop.thread)
+            cpu_before_s = self._progress_meter.sample_cpu_s(stop.process, now_s)
+            self._pause_by_thread[stop.thread] = _Pause(
+                place, stop.process, now_s, length_s, cpu_before_s
+            )
+            self._unreported_pauses.append((place, now_s, length_s))
+
+    def advance(self, now_s: float) -> float:
+        """End the pauses that are over, and arm the next places; return when to be called again."""
+        for thread in list(self.held):
+            if self._pause_by_thread[thread].end_s <= now_s:
+                self._end_pause(thread, now_s)
+
+        # A breakpoint is removed once a thread reaches it. The chooser says when to set (arm) it
+        # again.
+        due_places, next_due_s = self._chooser.due(now_s)
+        if due_places:
+            # A place that is a tuple is a breakpoint's `Site`. System calls need no arming.
+            due_sites = (place for place in due_places if isinstance(place, tuple))
+            self._tracer.breakpoints.arm(due_sites)
+
+        # An endless pause is the layer's only one, so after it no call needs watching.
+        ends_s = [pause.end_s for pause in self._pause_by_thread.values()]
+        has_endless_pause = math.inf in ends_s
+        self._calls.refill(now_s)
+        self.stops_at_calls = self._calls.are_watched and not has_endless_pause
+        return min(next_due_s, self._calls.resumes_s, *ends_s)
+
+    def _end_pause(self, thread: int, now_s: float) -> None:
+        """Release a thread, and charge its pause to the budget of time that `Turns` keeps.
+
+        The cost depends on how well the rest of the process went on working meanwhile.
+        """
+        self.held.remove(thread)
+        pause = self._pause_by_thread.pop(thread)
+        if isinstance(self._chooser, Turns):
+            progress = self._progress_meter.measure(pause, now_s)
+            self._chooser.settle_pause(pause.place, now_s - pause.began_s, progress)
+
+    def report(self, now_s: float) -> dict[str, Any]:
+        reached = [(place, now_s - at_s) for place, at_s in self._unreported_places]
+        pauses = [
+            (place, now_s - at_s, None if length_s == math.inf else length_s)
+            for place, at_s, length_s in self._unreported_pauses
+        ]
+        self._unreported_places = []
+        self._unreported_pauses = []
+        refusal = self._tracer.refusal
+        waits = f"its daemons cannot be traced: {refusal}" if refusal else None
+        return {"reached": reached, "pauses": pauses, "waits": waits, "now_s": now_s}
+
+
+JOB = Pauses
+"""The tracer looks up the class of a fault's jobs under this name."""
+
+
+def _make_pause_chooser(
+    request: dict[str, Any], sites: list[breakpoints.Site], now_s: float
+) -> Turns[Place] | OneTurn[Place]:
+    """Return `OneTurn` for one pause that lasts until healing, or `Turns` for many short ones."""
+    counts: dict[Place, int] = {
+        place if isinstance(place, str) else (place[0], place[1]): count
+        for place, count in request["counts"]
+    }
+    rng = random.Random(request["seed"])
+    if request["once"]:
+        return OneTurn(sites, counts, rng, now_s, rare_s=request["rare_s"])
+    lengths_s = (request["least_ms"] / 1000, request["most_ms"] / 1000)
+    return Turns(sites, counts, rng, now_s, lengths_s=lengths_s, share=request["share"])

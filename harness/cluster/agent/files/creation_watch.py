@@ -49,7 +49,7 @@ class _WatchedCall(NamedTuple):
     has_folder: bool
     """Whether a folder's descriptor comes before each path, as in `openat`."""
     numbers: tuple[int | None, ...]
-    """The call's number on each of `MACHINES`; None where it does not exist."""
+    """The call's number on x86-64 and on ARM64, as in `MACHINES`; None where it does not exist."""
 
 
 _CALLS = {
@@ -72,13 +72,13 @@ _CALLS = {
     "unlink": _WatchedCall("unlink", 0, has_folder=False, numbers=(87, None)),
     "unlinkat": _WatchedCall("unlink", 1, has_folder=True, numbers=(263, 35)),
 }
-_CURRENT_FOLDER = -100
+_CURRENT_FOLDER = -100  # AT_FDCWD
 _PATH_BYTES = 4096
 _KERNEL_PATHS = re.compile(r"/(proc|sys|dev(?!/shm/))/")
 _STATELESS_FILES = re.compile(r"/(run|var/log)/|.*(\.(pid|lock|pyc)$|/\.cache/|/hsperfdata_)")
 """Programs read and rewrite these without getting data of an earlier run."""
 _AF_UNIX = 1
-_ADDRESS_BYTES = 110
+_ADDRESS_BYTES = 110  # the size of `struct sockaddr_un`
 _POLL_MS = 2
 """How often expected paths are checked."""
 _CALL_LIMIT_S = 1.0
@@ -105,7 +105,7 @@ def start(daemon: str, logs: Collection[str]) -> Callable[[], None]:
     # End any earlier keeper before stopping its watcher, without which it could not open files.
     keeper.end(daemon)
     stop(daemon)
-    creations.create()
+    creations.create()  # an empty list of created files, unless the node has one
     run_began_ns = ownership.began_ns()
     address = str(paths.VOLATILE / f"watch-{os.urandom(4).hex()}")
 
@@ -155,7 +155,9 @@ class _Watcher:
         self._run_began_ns = run_began_ns
         self._calls = _calls()
         self._own_files = ownership.OwnFiles()
+        """Knows the *declared* folders: the `data_dirs`, and the harness's own."""
         self._created = self._own_files.created
+        """The list of the files that daemons have created elsewhere, which is kept on the disk."""
         # The records of created files are synced only if faults can cut this host's power.
         self._syncs = ownership.loses_power()
         self._expected: dict[int, tuple[str, float]] = {}
@@ -187,7 +189,7 @@ class _Watcher:
         error = 0
         with contextlib.suppress(Exception):  # an error of the watcher must not fail the call
             self._settle(finished_threads=(call.thread,))  # the thread's previous call is over
-            if not self._admits(call):
+            if not self._record_and_admit(call):
                 error = errno.EROFS
         seccomp.answer(listener, call, error)
 
@@ -196,13 +198,13 @@ class _Watcher:
         for thread, (path, until_s) in [*self._expected.items()]:
             if thread in finished_threads or os.path.lexists(path) or time.monotonic() > until_s:
                 del self._expected[thread]
-                self._created.settle(path)
+                self._created.settle(path)  # records which file is there now, if any
 
-    def _admits(self, call: seccomp.Call) -> bool:
+    def _record_and_admit(self, call: seccomp.Call) -> bool:
         """Record what a call is about to do; return whether it may."""
         action, path_index, has_folder, _ = self._calls[call.number]
         if action in ("open", "openat2", "creat"):
-            return self._admits_open(
+            return self._record_and_admit_open(
                 call,
                 _read_path(call, path_index, has_folder),
                 _read_open_flags(call, action, path_index),
@@ -216,18 +218,21 @@ class _Watcher:
             self._expect(call, path)
             return True
         if action == "unlink":
-            return self._admits_use(path, "change")
+            return self._record_and_admit_use(path, "change")
 
         # A rename or a link. Its second path may also come after a folder's descriptor.
         target_index = path_index + (2 if has_folder else 1)
         target = _resolve_parent(call, _read_path(call, target_index, has_folder))
-        if action == "rename" and not all(self._admits_use(p, "change") for p in (path, target)):
-            return False
+        if action == "rename":
+            for changed_path in (path, target):
+                if not self._record_and_admit_use(changed_path, "change"):
+                    return False
         self._pass_on_ownership(path, target)
         self._uses_by_old_file.pop(target, None)  # nothing old can be read there any more
         return True
 
-    def _admits_open(self, call: seccomp.Call, named_path: str, flags: int) -> bool:
+    def _record_and_admit_open(self, call: seccomp.Call, named_path: str, flags: int) -> bool:
+        """Record that an `open` creates or uses a file; return False if that is leftover data."""
         if _KERNEL_PATHS.match(named_path) or flags & (os.O_PATH | os.O_DIRECTORY):
             return True
         if not os.access(named_path, os.F_OK):
@@ -236,7 +241,7 @@ class _Watcher:
             return True
 
         path = _resolve_parent(call, os.path.realpath(named_path))
-        is_admitted = self._admits_use(path, *_list_uses(flags))
+        is_admitted = self._record_and_admit_use(path, *_list_uses(flags))
         if is_admitted and flags & os.O_TRUNC:
             self._uses_by_old_file.pop(path, None)  # nothing old can be read any more
         return is_admitted
@@ -249,7 +254,7 @@ class _Watcher:
 
     def _pass_on_ownership(self, source: str, target: str) -> None:
         """Record the new paths of the daemons' files that a call renames or links."""
-        self._created.refresh()
+        self._created.refresh()  # the watchers of other daemons add to the same list
         if self._own_files.is_declared(target):
             return
 
@@ -264,9 +269,11 @@ class _Watcher:
             if not (self._created.has(path) or self._own_files.is_declared(path)):
                 continue
             new_path = target + path[len(source) :]
+            # The identity (inode and time of birth) survives the rename, and tells this file from a
+            # later one at the same path.
             self._created.add(self._daemon, new_path, birth.identity(path), syncs=self._syncs)
 
-    def _admits_use(self, path: str, *uses: str) -> bool:
+    def _record_and_admit_use(self, path: str, *uses: str) -> bool:
         """Record how a file is used; return False if that shows it to be leftover data."""
         if not os.path.lexists(path):
             return True
@@ -312,12 +319,12 @@ def _calls() -> dict[int, _WatchedCall]:
     }
 
 
-def _read_open_flags(call: seccomp.Call, action: str, path_at: int) -> int:
+def _read_open_flags(call: seccomp.Call, action: str, path_index: int) -> int:
     if action == "creat":
         return os.O_CREAT | os.O_WRONLY | os.O_TRUNC
     if action == "openat2":  # the first field of a structure
-        return int.from_bytes(_read_argument(call, path_at + 1, 8), sys.byteorder)
-    return call.arguments[path_at + 1]
+        return int.from_bytes(_read_argument(call, path_index + 1, 8), sys.byteorder)
+    return call.arguments[path_index + 1]
 
 
 def _read_path(call: seccomp.Call, path_index: int, has_folder: bool) -> str:

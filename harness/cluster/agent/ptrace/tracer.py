@@ -54,8 +54,8 @@ _EVENT_EXEC = 4
 _EVENT_STOP = 128
 _AT_CALL = signal.SIGTRAP | 0x80
 _SIGTRAP_BIT = 1 << (signal.SIGTRAP - 1)
-_ENTRY = 1
-_WAIT_FOR_ALL_THREADS = 0x40000000
+_ENTRY = 1  # PTRACE_SYSCALL_INFO_ENTRY: the stop is before the call
+_WAIT_FOR_ALL_THREADS = 0x40000000  # __WALL
 _WAIT_WITHOUT_CONSUMING = os.WEXITED | os.WSTOPPED | os.WNOHANG | os.WNOWAIT | _WAIT_FOR_ALL_THREADS
 _INSTRUCTION_POINTER = 128
 """The offset of RIP among the registers of x86-64."""
@@ -87,8 +87,10 @@ class Stop(NamedTuple):
     process: int
     daemon: str
     number: int = 0
+    """For `CALL`, the number of the system call."""
     arguments: Sequence[int] = ()
     site: Site | None = None
+    """For `BREAKPOINT`, the digest of the program or library, and the offset in it."""
 
 
 class Tracer:
@@ -99,13 +101,17 @@ class Tracer:
 
     def __init__(self, find: Callable[[], Mapping[int, str]]) -> None:
         self.breakpoints = Breakpoints()
+        """The breakpoints that the caller wants. Its `adopt` writes them into a process's memory,
+        `take` removes one that was reached, and `lift` removes all until the next `adopt`."""
         self.stopped: set[int] = set()
         """The threads that wait for `resume`."""
         self.refusal: str | None = None
         """The error of ptrace, if processes were found but none of them could be traced."""
         self._find = find
         self._process_of: dict[int, int] = {}
+        """For each traced thread, its process."""
         self._daemon_of: dict[int, str] = {}
+        """For each process, the name of its daemon."""
         self._launchers: set[int] = set()
         """The agent's processes that are starting a daemon. After exec they count as the daemon."""
         self._just_seized: set[int] = set()
@@ -117,6 +123,7 @@ class Tracer:
         self._ptrace = ctypes.CDLL(None, use_errno=True).ptrace
         self._ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
         self._ptrace.restype = ctypes.c_long
+        # Blocked signals stay pending until `_wait_for_request` asks for them.
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
 
     def calls(self) -> Iterator[Stop]:
@@ -130,6 +137,7 @@ class Tracer:
 
     def stop_at_calls(self, stops: bool) -> None:
         """Let threads stop before and after each system call, or run at their full speed."""
+        # A running thread must stop once, so that it can be resumed in the new way.
         if stops and self._resume_request != _SYSCALL:
             for thread in self._process_of.keys() - self.stopped:
                 self._ptrace(_INTERRUPT, thread, 0, 0)
@@ -176,7 +184,8 @@ class Tracer:
     def search(self) -> None:
         """Trace the processes and threads that are not traced yet."""
         for pid, daemon in self._find().items():
-            if self._seize(pid, daemon) and pid not in self._launchers:
+            are_all_threads_traced = self._seize(pid, daemon)
+            if are_all_threads_traced and pid not in self._launchers:
                 self.breakpoints.adopt(pid)
         self._searched_s = time.monotonic()
 
@@ -362,6 +371,7 @@ def _next_event() -> os.waitid_result | None:
 
 
 def _acknowledge(thread: int) -> None:
+    """Consume a thread's event, so that `_next_event` does not return it again."""
     with contextlib.suppress(ChildProcessError):
         os.waitpid(thread, os.WNOHANG | _WAIT_FOR_ALL_THREADS)
 
