@@ -11,8 +11,10 @@ For example, a user's class defines `process`:
 - If it also defines `main`, the warning says to remove one of the two.
 - If one of its methods mentions `process`, it presumably calls that itself, and gets no warning.
 
-The base class of the adapter collects the members of the user's class, and then calls
-`_also_required` and `_completed` with them.
+The base class of the adapter collects the members that replace a default of `Workload`. It passes
+them to `_also_required` as `given`, and after checking them to `_completed` as `members`. They
+include those of a built-in parent, such as `Register.main`. In contrast, `list_user_defined_names`
+has only what the user's own code defines.
 """
 
 from __future__ import annotations
@@ -70,7 +72,8 @@ class WorkloadAdapter(AdapterWithFacts, Workload):
             self._warn_of_unread(members)
         elif not ("precheck" in members and "before_up" in members):
             # `clients` is a hook of `Workload`, but a plain class may use that name for something
-            # else. It counts as the hook only if the class also has `precheck` and `before_up`.
+            # else. It counts as the hook only together with `precheck` and `before_up`, since these
+            # three made up `BringsClients`, the interface for that in earlier releases.
             members.pop("clients", None)
         return members
 
@@ -111,7 +114,10 @@ def _is_built_in(definition: object) -> bool:
 
 
 def _find_used_names(cls: type) -> Iterator[str]:
-    """Yield the attributes and globals that the methods of a class use, except its constructor."""
+    """Yield the attributes and globals that the methods of a class use, except its constructor.
+
+    `names_in` also counts assignments, and `self.rate_hz = 5` in a constructor is not a use.
+    """
     for name, method in vars(cls).items():
         if inspect.isfunction(method) and name != "__init__":
             yield from names_in(inspect.unwrap(method).__code__)

@@ -39,7 +39,9 @@ class Bank(KeyedWorkload[BankParameters]):
     name = "bank"
     vocabulary = BANK
     parameters = BankParameters
+    # The parameter that names the consistency level which the workload checks.
     level_parameter = "consistency"
+    # The values that hunts may try besides the defaults. These are choices, not ranges.
     drawable_parameters = {
         "reads": (5,),
         "transfers": (5,),
@@ -63,6 +65,7 @@ class Bank(KeyedWorkload[BankParameters]):
             argument: Value = {"from": sender, "to": receiver, "amount": amount}
             return Invocation("transfer", None, argument)
 
+        # `Numbered` calls the function with 1, 2, 3 and so on.
         return at_rate(Numbered(make_operation), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:

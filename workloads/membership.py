@@ -87,11 +87,14 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
     """
 
     name = "membership"
-    can_resume = False  # members would leave again
+    # The load must not go on after the final reads, since members would leave again.
+    can_resume = False
     vocabulary = MEMBERSHIP
+    # Tells checkers that "leave" takes a node out of service. An operation's key is its node.
     facts = {LEAVE_OPERATION: "leave"}
     parameters = MembershipParameters
     needs_contention = False  # views are checked against the faults, not against other clients
+    # The values that hunts may try besides the defaults. These are choices, not ranges.
     drawable_parameters = {"updates": (0, 40), "moves": (0, 10)}
 
     def operations(self, load: Load, parameters: MembershipParameters, rng: Keyed) -> Generator:
@@ -106,4 +109,5 @@ class MembershipWorkload(KeyedWorkload[MembershipParameters]):
         return final_reads(load, (Invocation("view", node) for node in load.nodes))
 
     def judges(self, parameters: MembershipParameters) -> Sequence[Checker]:
+        # The checker `membership` comes with the system, in its `checkers`.
         return []

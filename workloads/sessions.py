@@ -1,4 +1,9 @@
-"""Sessions that move between nodes: reads and writes of a few keys, checked for each session."""
+"""Sessions that move between nodes: reads and writes of a few keys, checked for each session.
+
+The four session guarantees are read your writes, monotonic reads, monotonic writes, and writes
+follow reads. A key such as "causal/2.0" names its level, its set of keys, and its place in the set.
+Each write stores its own serial number, so a read shows which write it saw.
+"""
 
 from __future__ import annotations
 
@@ -41,10 +46,14 @@ class Sessions(KeyedWorkload[SessionsParameters]):
     name = "sessions"
     vocabulary = Vocabulary.of(READ, WRITE)
     parameters = SessionsParameters
+    # The written numbers may be replaced with texts of any size.
     opaque_values = OF_REGISTERS
+    # The base class chooses the checkers by this parameter, and adds those of the four guarantees.
     level_parameter = "level"
     checks_sessions = True
+    # At least this many keys are read at every node at the end.
     read_everywhere = KEYS_READ_AT_EVERY_NODE
+    # The values that hunts may try besides the defaults. These are choices, not ranges.
     drawable_parameters = {
         "keys": (1, 10),
         "ops_per_set": (50, 2000),
@@ -66,4 +75,5 @@ class Sessions(KeyedWorkload[SessionsParameters]):
                 return Invocation("read", key)
             return Invocation("write", key, number)
 
+        # `Numbered` calls the function with 1, 2, 3 and so on.
         return at_rate(Numbered(make_operation), load, rng)

@@ -1,7 +1,9 @@
 """Joins what several logs of one daemon say about the same exit.
 
 A daemon's *first log* is its output, and its *further logs* are the files of `DaemonSpec.logs`.
-Several of them may hold a *report* (a `LogMatch`) of the same crash, each in different words.
+Several of them may hold a *report* (a `LogMatch`) of the same crash, each in different words. For
+example, the output says "Aborted", and a log file has the stack trace. That is one crash, so only
+the most informative report is kept.
 
 Only the first log has *marks*, which are the lines that record each exit of the daemon. So a report
 in a further log can be assigned to an exit in only two cases:
@@ -46,6 +48,7 @@ def join_across_logs(
     """
     for first_log in evidence.logs or ():
         further_logs = [log for log in evidence.logs or () if _is_further_log(log, first_log)]
+        # A log is cut if its end is lost, which may have had the last exit.
         if not first_log.is_cut and any(_list_crashes(matches, log) for log in further_logs):
             matches = _join_last_exit(matches, first_log, further_logs, evidence, alarming)
     return matches
@@ -69,9 +72,9 @@ def _join_last_exit(
     alarming: Collection[str],
 ) -> Sequence[LogMatch]:
     """Return the matches, with those about the last exit of one daemon replaced by a single one."""
-    has_died = has_daemon_died(first_log, evidence)
-    exits = find_all_exits(first_log, has_died=has_died)
-    if not has_died and len(exits) != 1:
+    stays_down = has_daemon_died(first_log, evidence)
+    exits = find_all_exits(first_log, has_died=stays_down)
+    if not stays_down and len(exits) != 1:
         return matches
 
     last_exit = exits[-1]
@@ -82,7 +85,7 @@ def _join_last_exit(
         # the first log of another daemon, whose name happens to end in a number.
         if not crashes or log.is_cut or find_exits(log, has_died=False):
             continue
-        if has_died:
+        if stays_down:
             # This log has no marks, so `has_died=True` places an exit after its last line.
             end_of_log = find_all_exits(log, has_died=True)[-1]
             crashes = _find_report_before(end_of_log, crashes)
@@ -101,6 +104,8 @@ def _join_last_exit(
 def _find_report_before(ending: Exit, crashes: Sequence[LogMatch]) -> list[LogMatch]:
     """Return the report that leads up to an exit in the same log, as a list of at most one."""
     for crash in reversed(crashes):
+        # `last_messages_line` is where the process's last few messages begin. A report that ends
+        # shortly before them counts even if the scan of its log did not set `led_to_exit`.
         is_near = ending.last_messages_line - crash.last_line < ABORT_LINES
         if crash.next_exit == ending and (crash.led_to_exit or is_near):
             return [crash]

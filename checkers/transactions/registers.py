@@ -82,34 +82,6 @@ class Sources:
     """Indexes of writes whose value another write also wrote to the same key."""
 
 
-def find_sources(accesses: Accesses) -> Sources:
-    """Find the write that each read saw."""
-    writes = accesses.appends
-    codes = _number_values(accesses)
-    entry_by_code, repeated = index_by_code(codes.writes, codes.limit)
-    entry = entry_by_code[codes.reads]
-    aborted = index_by_code(codes.aborted_writes, codes.limit)[0][codes.reads]
-    is_first, internal = _compare_within_transactions(accesses, codes)
-
-    # A source is ambiguous if the value was written twice, or is a null that was also written.
-    is_null = accesses.reads.length == 0
-    is_repeated_code = np.zeros(codes.limit, np.bool_)
-    is_repeated_code[codes.writes[repeated]] = True
-    is_unclear = is_repeated_code[codes.reads] | (is_null & (entry >= 0))
-    entry[is_unclear] = -1
-    return Sources(
-        entry=entry,
-        writer=np.where(entry >= 0, writes.txn[entry], -1) if len(writes.txn) else entry,
-        aborted_entry=aborted,
-        is_ambiguous=is_unclear,
-        ambiguous_reads=np.flatnonzero(is_first & is_unclear),
-        is_initial=is_null & ~is_unclear,
-        is_clear_first_access=is_first & ~is_unclear,
-        self_contradicting_reads=internal,
-        repeated_writes=repeated,
-    )
-
-
 class _ValueCodes(NamedTuple):
     """Numbers below `limit`. A read has that of a write if their keys and values are equal."""
 
@@ -117,6 +89,34 @@ class _ValueCodes(NamedTuple):
     aborted_writes: Integers
     reads: Integers
     limit: int
+
+
+def find_sources(accesses: Accesses) -> Sources:
+    """Find the write that each read saw."""
+    writes = accesses.appends
+    codes = _number_values(accesses)
+    entry_by_code, repeated = index_by_code(codes.writes, codes.limit)
+    entry = entry_by_code[codes.reads]
+    aborted = index_by_code(codes.aborted_writes, codes.limit)[0][codes.reads]
+    is_first, contradicting_reads = _compare_within_transactions(accesses, codes)
+
+    # A source is ambiguous if the value was written twice, or is a null that was also written.
+    is_null = accesses.reads.length == 0
+    is_repeated_code = np.zeros(codes.limit, np.bool_)
+    is_repeated_code[codes.writes[repeated]] = True
+    is_ambiguous = is_repeated_code[codes.reads] | (is_null & (entry >= 0))
+    entry[is_ambiguous] = -1
+    return Sources(
+        entry=entry,
+        writer=np.where(entry >= 0, writes.txn[entry], -1) if len(writes.txn) else entry,
+        aborted_entry=aborted,
+        is_ambiguous=is_ambiguous,
+        ambiguous_reads=np.flatnonzero(is_first & is_ambiguous),
+        is_initial=is_null & ~is_ambiguous,
+        is_clear_first_access=is_first & ~is_ambiguous,
+        self_contradicting_reads=contradicting_reads,
+        repeated_writes=repeated,
+    )
 
 
 def _number_values(accesses: Accesses) -> _ValueCodes:
@@ -204,6 +204,17 @@ class Registers:
         """Pack each pair of a transaction and a key into one number, which `divmod` unpacks."""
         return txn * self.accesses.key_limit + key
 
+    def _encode_slot(
+        self, key: Integers, session: Integers | int, position: Integers | int = 0
+    ) -> Integers:
+        """Pack a key, a session and a position in that session into one number, a *slot*.
+
+        Slots sort in that order. So one binary search in `_slots` finds the last write of a key
+        that a session made before some position.
+        """
+        program = self.program
+        return (key * program.session_count + session) * (program.position_limit + 1) + position
+
     def _list_writes(self) -> tuple[Integers, Integers]:
         """Return two columns with each transaction and each key that it wrote, sorted."""
         return np.divmod(self._write_codes, self.accesses.key_limit)
@@ -282,8 +293,8 @@ class Registers:
         Each row has the two transactions, and the index in `Accesses.appends` of the second one's
         write.
 
-        An operation may carry the position that the system gave it in the total order (a revision,
-        an index in a log).
+        Only transactions with a *version* count: the position that the system itself gave them in
+        its total order, such as a revision or an index in a log.
         """
         version = self.accesses.history.version
         txn, key = self._list_writes()
@@ -323,7 +334,7 @@ class Registers:
 
         Transactions in a cycle have no causal past and need none: the cycle is reported already.
         """
-        if self.program.has_many_chains:
+        if self.program.has_many_chains:  # too many sessions for vector clocks
             return self._find_writers_without_clocks()
 
         past = self._compute_clocks()
@@ -381,6 +392,8 @@ class Registers:
         head = np.append(follows, reads.txn[self.external_reads])
         before, after, _ = self.consecutive_writes.T
         _, ended = compute_positions(self.accesses.history)
+        # `Ancestry` finds what precedes a transaction along `edges`. It sorts the transactions for
+        # that: in an order that also respects `others`, and is otherwise close to `hint`.
         ancestry = Ancestry(edges=(tail, head), hint=ended, others=(before, after))
 
         has_known_source = sources.is_initial | (sources.writer >= 0)
@@ -388,6 +401,7 @@ class Registers:
         first_reads = first_reads[sources.writer[first_reads] != reads.txn[first_reads]]
         readers_and_keys = reads.txn[first_reads], reads.key[first_reads]
         writes = self._list_writes()
+        # For each read, find the writers of its key that precede the reader but not the source.
         index, txn = ancestry.find_missed(writes, readers_and_keys, sources.writer[first_reads])
         return first_reads[index], txn
 
@@ -454,7 +468,11 @@ class Registers:
         return edges
 
     def build_guessed_graph(self, *, has_time: bool, by_invocation: bool = False) -> Edges:
-        """Return the edges for a likely order of the writes, which is a guess."""
+        """Return the edges for a likely order of the writes, which is a guess.
+
+        One order that explains all reads is enough, so a graph without a cycle saves the caller a
+        search. A cycle proves no anomaly, since the guess may be wrong.
+        """
         reads = self.accesses.reads
         txn, key = self.effective_writes()
         code = self._encode(txn, key)
@@ -549,13 +567,6 @@ class Registers:
         kept = index_in(self._write_codes, self._encode(txn, self.accesses.reads.key[read])) >= 0
         kept &= (txn != self.sources.writer[read]) & (txn != self.accesses.reads.txn[read])
         return read[kept], txn[kept]
-
-    def _encode_slot(
-        self, key: Integers, session: Integers | int, position: Integers | int = 0
-    ) -> Integers:
-        """Return one number for a key, a session and a position in it."""
-        program = self.program
-        return (key * program.session_count + session) * (program.position_limit + 1) + position
 
     def _find_last_writers(
         self,

@@ -52,6 +52,21 @@ SHOWN = 5
 _NO_DEADLINE = np.iinfo(np.int64).max
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Violation:
+    """A violation that no order of a queue explains."""
+
+    row: int
+    """The impossible dequeue or *drain*, an operation that dequeues until its queue is empty."""
+    elements: tuple[int, ...]
+    """The elements that must still have been in the queue, or were overtaken."""
+    overtaking_element: int | None = None
+    """The element that overtook them."""
+    unknown_dequeue_count: int = 0
+    """Number of dequeues with an unknown outcome that had begun, too few to have taken these
+    elements."""
+
+
 @dataclass(frozen=True, slots=True)
 class FifoCheck:
     """Violations of the order of queues."""
@@ -66,7 +81,12 @@ class FifoCheck:
 
 
 def check_order(record: Record, totals: Balance) -> FifoCheck:
-    """Check queues in which each element was enqueued once and dequeued at most once."""
+    """Check queues in which each element was enqueued once and dequeued at most once.
+
+    record: the history's operations on queues. Each queue has a number, its key, below `key_limit`.
+    totals: the elements that are wrong whatever the order, such as lost or duplicated ones.
+        `totals.key` has the queue of each element.
+    """
     has_wrong_counts = np.zeros(record.key_limit, np.bool_)
     is_repeated = np.zeros(record.key_limit, np.bool_)
     # The order is not checked in queues from which a wrong element came out.
@@ -104,8 +124,11 @@ def _find_violations(record: Record, times: Timeline) -> Iterator[Violation]:
     is_uncertain &= has_remaining
     in_uncertain_queue = is_uncertain[spans.key]
 
+    # If a drain overlapped other operations, it is unknown when it took each element. But the order
+    # within its result can still be checked.
     is_checked_drain = np.isin(record.key[times.concurrent_drains], spans.key)
     yield from _check_drain_order(record, spans, times.concurrent_drains[is_checked_drain])
+    # Remaining elements of uncertain queues may be gone, so they are left to `_UncertainQueue`.
     yield from _find_overtaken(spans.take(~in_uncertain_queue | (spans.dequeue_row >= 0)))
     yield from _find_wrong_empties(
         spans.take(~in_uncertain_queue), empty.take(~is_uncertain[empty.key])
@@ -114,21 +137,6 @@ def _find_violations(record: Record, times: Timeline) -> Iterator[Violation]:
         crash_begins = times.crashed_begin[times.crashed_key == key]
         queue = _UncertainQueue(spans.take(spans.key == key), crash_begins)
         yield from queue.find_violations(empty.take(empty.key == key))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Violation:
-    """A violation that no order of a queue explains."""
-
-    row: int
-    """The impossible dequeue or drain."""
-    elements: tuple[int, ...]
-    """The elements that must still have been in the queue, or were overtaken."""
-    overtaking_element: int | None = None
-    """The element that overtook them."""
-    unknown_dequeue_count: int = 0
-    """Number of dequeues with an unknown outcome that had begun, too few to have taken these
-    elements."""
 
 
 def _find_overtaken(spans: Spans) -> Iterator[Violation]:
