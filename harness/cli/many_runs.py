@@ -1,4 +1,9 @@
-"""Executes a search of `hunt` or `run --test-count`, with its progress and its report."""
+"""Executes a search of `hunt` or `run --test-count`, with its progress and its report.
+
+A `Search` holds the results so far and chooses the next runs, and a `Runner` performs them. They
+report through callbacks, which this module connects to the terminal: `say` prints a line that
+stays, and `on_progress` redraws the progress line.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,7 @@ def show_search(
     """Perform the runs of a search. quiet: print nothing. notice: a line to print first."""
     with (
         ProgressLine(console(stderr=quiet), quiet=quiet) as line,
-        collected_interrupts() as pressed,
+        collected_interrupts() as interrupts,
     ):
         series.say = line.say
         if isinstance(runner, PoolRunner):
@@ -43,18 +48,21 @@ def show_search(
             runner.on_progress = partial(line.update, series.progress)
         if notice is not None:
             line.say(notice)
-        search(series, runner, pressed=pressed, on_progress=lambda: line.update(series.progress))
+        search(series, runner, pressed=interrupts, on_progress=lambda: line.update(series.progress))
 
-    # `pressed` has an item for each Ctrl-C. After a second one, skip the slow parts of the report.
-    if isinstance(series, Hunt) and series.summary_path is not None and len(pressed) <= 1:
+    # `interrupts` has an item for each Ctrl-C. After two, skip the slow parts of the report.
+    if isinstance(series, Hunt) and series.summary_path is not None and len(interrupts) <= 1:
         _write_page(series.summary_path)
+
+    # If Python code has called the command, it receives the results through a `Collector`.
     context = click.get_current_context(silent=True)
     if context is not None and isinstance(context.obj, Collector):
         context.obj.summary_path = series.summary_path
+
     if quiet:
         return
     summary = series.summary()
-    example = None if verbose or len(pressed) > 1 else _load_example(summary)
+    example = None if verbose or len(interrupts) > 1 else _load_example(summary)
     with ignoring_closed_pipe():
         if verbose:
             show_many_runs(console(), summary, series.summary_path)
@@ -64,6 +72,7 @@ def show_search(
 
 def _load_example(summary: Summary) -> Example | None:
     """Read the stored run of the failure that the report explains; None if there is none."""
+    # The report explains only its first group of failures. `stored` has their runs, by seed.
     groups = summary.by_urgency if isinstance(summary, HuntSummary) else summary.failures
     first = groups[0] if groups else None
     is_accepted = isinstance(first, HuntedFailure) and first.accepted is not None
@@ -84,11 +93,12 @@ def _write_page(summary: Path) -> None:
     try:
         write_summary_page(summary)
     except HarnessError as error:  # the findings must still be printed
-        say(f"warning: the hunt's page is missing: {error}", 0)
+        say(f"warning: the hunt's page is missing: {error}", code=0)
 
 
 def show_clusters(pool: Pool, line: ProgressLine, progress: Callable[[], str]) -> None:
     """Show a pool's clusters below the progress, and its lost workers on standard error."""
     line.clusters = pool.lines
+    # The function `say` prints on standard error. It merely returns `code`, which is unused here.
     pool.say = line.say if line.is_live else partial(say, code=0)
     pool.on_progress = partial(line.update, progress)

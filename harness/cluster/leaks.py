@@ -29,7 +29,8 @@ from splitbrain.core.value import Value
 logger = logging.getLogger(__name__)
 
 Samples = Mapping[str, Any]
-"""The answer of a node's `partition_watch`."""
+"""What a node has sampled: lists of pairs under "sent_ways", "accepted_ways", "sent_segments" and
+"accepted_segments". "flushed" is true if a program has removed the node's firewall rules."""
 
 _ASK_S = 5.0
 
@@ -56,8 +57,9 @@ class LeakWatch:
         self.leaks.pop(layer, None)
         self.unwatched.pop(layer, None)
 
-        def act(node: str) -> None:
-            # The request lists the addresses that are not to be sampled.
+        def start_sampling(node: str) -> None:
+            # The request lists the addresses that are not to be sampled. So the node samples what
+            # it accepts from unknown addresses, and what it sends to those or to its victims.
             victims = [victim for victim, peers in grudge.items() if node in peers]
             request: dict[str, Value] = {
                 "layer": layer,
@@ -70,10 +72,11 @@ class LeakWatch:
                 logger.info("%s is not watched for leaks: %s", layer, error)
                 self.unwatched[layer] = f"{node} could not sample packets (see run.log)"
             else:
+                # Such a node samples ways, but no segments.
                 if answer.get("only_addresses"):
                     self.unwatched[layer] = f"nftables on {node} is too old to see through NAT"
 
-        on_nodes(_sides(grudge), act)
+        on_nodes(_sides(grudge), start_sampling)
 
     def end(self, layer: str) -> None:
         """Collect the samples of a layer, and note a leak in `leaks`; idempotent."""

@@ -76,6 +76,30 @@ class Behaviour(NamedTuple):
         return zlib.crc32(f"{self.what}\n{self.faults}".encode(errors="replace"))
 
 
+QUIET = "no fault"
+UNDATED = "at an unknown time"
+
+
+@dataclass(frozen=True, slots=True)
+class Circumstances:
+    """The faults that were active over time, as seen from one node.
+
+    They change at the times in `bounds`. For bounds [10, 20], `names` has three texts: for the
+    time before 10, from 10 to 20, and from 20 on.
+    """
+
+    bounds: Sequence[int]
+    names: Sequence[str]
+
+    def at(self, time_ns: int | None) -> str:
+        """Return the active faults at a time, which may be None for unknown."""
+        return UNDATED if time_ns is None else self.names[bisect_right(self.bounds, time_ns)]
+
+
+ActiveFaults = Callable[[str | None], Circumstances]
+"""Returns the faults of a run from the point of view of a node, or of a client."""
+
+
 @no_collection()  # turns the garbage collector off, for speed
 def behaviours_of(evidence: Evidence) -> frozenset[Behaviour]:
     """Return the behaviours of a run, at most `RUN_LIMIT`."""
@@ -120,6 +144,7 @@ def _extract_from_trace(
     If the time of any record is unknown, the whole trace counts as `UNDATED`.
     """
     records = trace.records
+    # `time.of` converts the node's wall clock to the run's clock, on which faults are recorded.
     wall_ns = records[0].get("wall_ns") if records else None
     first_ns = time.of(node, wall_ns) if isinstance(wall_ns, int) else None
     faults_at_time = faults_seen_from(node).at
@@ -272,30 +297,6 @@ def masked(text: str) -> str:
     """
     words = " ".join(_MASKED.sub(MARK, text[:READ_LIMIT]).split())
     return words[:NAME_LIMIT]
-
-
-QUIET = "no fault"
-UNDATED = "at an unknown time"
-
-
-@dataclass(frozen=True, slots=True)
-class Circumstances:
-    """The faults that were active over time, as seen from one node.
-
-    They change at the times in `bounds`. For bounds [10, 20], `names` has three texts: for the
-    time before 10, from 10 to 20, and from 20 on.
-    """
-
-    bounds: Sequence[int]
-    names: Sequence[str]
-
-    def at(self, time_ns: int | None) -> str:
-        """Return the active faults at a time, which may be None for unknown."""
-        return UNDATED if time_ns is None else self.names[bisect_right(self.bounds, time_ns)]
-
-
-ActiveFaults = Callable[[str | None], Circumstances]
-"""Returns the faults of a run from the point of view of a node, or of a client."""
 
 
 def circumstances(lives: Iterable[FaultLife], node: str | None) -> Circumstances:

@@ -1,4 +1,9 @@
-"""Finds a hunt's finding and its stored run by name, for the commands that take a run."""
+"""Finds a hunt's finding and its stored run by name, for the commands that take a run.
+
+Each hunt leaves a summary, STORE/SYSTEM-WORKLOAD/seeds-TIME-ID.json. Its `failures` are the
+findings, and the field `stored` of each has the paths of its runs, by seed. A name leads to the
+latest finding whose run still exists, and from there to the result of shrinking that run, if any.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +51,7 @@ class StoredFinding:
         return quoted_anomaly(run, self.finding.failure, self.finding.explanation)
 
     def symptom_in(self, run: RunResult) -> Symptom | None:
+        """Return the checker, the name and the signature of the finding's anomaly in its run."""
         anomaly = self.anomaly_in(run)
         return None if anomaly is None else Symptom(*self.finding.failure, anomaly.signature)
 
@@ -65,6 +71,7 @@ def findings_named(store: Path, name: str) -> Iterator[StoredFinding]:
 def format_latest_finding_names(store: Path) -> str:
     """Return the names of the latest findings that are not accepted, for an error message."""
     findings = (finding for _, hunt in _hunts(store) for finding in hunt.failures)
+    # A finding without a checker is a failure of the harness itself.
     names = (
         finding.name
         for finding in findings
@@ -123,7 +130,8 @@ def _latest(store: Path, name: str) -> StoredFinding | None:
 def _after_shrinking(original: StoredFinding, run: Path) -> StoredFinding:
     """Return a finding with its shrunk run, if it has been shrunk since the hunt."""
     finding = original.finding
-    # A shrink is stored under its symptom, which has one of these signatures or none.
+    # A shrink is stored under its symptom: the checker and the anomaly (`finding.failure`), and
+    # perhaps a signature, which tells one crash from another.
     for signature in (*finding.signatures, None):
         if shrunk := finished_shrink(original.store, run, Symptom(*finding.failure, signature)):
             path, measured = shrunk
@@ -132,7 +140,7 @@ def _after_shrinking(original: StoredFinding, run: Path) -> StoredFinding:
                 checker=measured.symptom.checker,
                 anomaly=measured.symptom.anomaly,
                 stored=dict.fromkeys(finding.stored, str(path)),
-                needs=measured.needs,
+                needs=measured.needs,  # the faults that the failure needs
                 why_not_shrunk=None,
             )
             return replace(original, finding=finding)

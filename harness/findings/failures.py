@@ -1,4 +1,14 @@
-"""Groups failing and unknown runs by kind and reason."""
+"""Names what went wrong in a run, so that the summary of many runs can group those that are alike.
+
+A `Failure` is a pair of a checker and the name of an anomaly. It is not to be confused with
+`RunResult.failure`, the text of an error that kept a run from being carried out:
+
+    a checker found an anomaly           Failure(CHECKER, "lost-write")
+    a usage error (`result.refused`)     Failure("", "not run: ...")
+    any other error                      Failure("", "the harness failed: ...")
+
+A run that is unknown without such an error gets an `UnknownReason`.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +55,7 @@ def list_failures(result: RunResult) -> tuple[Failure, ...]:
 
 
 def explain_failures(result: RunResult) -> Mapping[Failure, str]:
-    """Return the explanation of the first anomaly of each kind, with its suspects."""
+    """Explain the first anomaly of each kind, and name the faults suspected of causing it."""
     first: dict[Failure, Anomaly] = {}
     for name, verdict in result.verdicts.items():
         for anomaly in verdict.anomalies:
@@ -66,6 +76,7 @@ def find_unknown_reason(result: RunResult) -> UnknownReason | None:
     """Return why a run is unknown; None if it is not, or if the harness failed."""
     if result.status is not Status.UNKNOWN or result.failure is not None:
         return None
+    # `judges` is false for a verdict that only has statistics.
     unknown_reasons = (
         UnknownReason(name, verdict.reasons[0])
         for name, verdict in sorted(result.verdicts.items(), key=_outage_first)
@@ -95,6 +106,7 @@ def group_seeds_by_reason(
     for unknown_reason, seeds in unknown_reasons.items():
         form = unknown_reason.checker, without_numbers(unknown_reason.reason)
         by_form.setdefault(form, []).extend((seed, unknown_reason.reason) for seed in seeds)
+    # Each group quotes the reason of its lowest seed.
     groups = [
         UnknownGroup(checker=checker, reason=min(runs)[1], seeds=sorted(seed for seed, _ in runs))
         for (checker, _), runs in by_form.items()

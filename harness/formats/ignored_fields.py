@@ -1,11 +1,16 @@
-"""The values of fields that were not read, one of which may be the key or a flag of success.
+"""Recovers the fields of a history file that its reader has ignored.
 
-Keeping them would slow down every reading, and few are ever looked at. So on demand the exact
-reader reads the file again, and each operation gets a label in place of its node. Whatever then
-sorts, splits or merges the operations keeps their nodes, so the labels tell which fields each row
-of the history had.
+An event may have a field that we do not know, such as "account", which turns out to be its key
+or a flag of success. Keeping all such fields would slow down every reader, and few are ever needed.
+So `IgnoredFields` reads the file a second time when one is asked for.
 
-The exact reader is the slow one that creates an `Event` for each line. A label is a serial number.
+Reading sorts, splits and merges operations, so row n of the history need not be operation n of the
+file. But each operation keeps its node. The second pass therefore replaces the node with a *label*,
+a serial number under which `Labels` stores the ignored fields:
+
+    event in the file   f: write, node: n1, account: 7
+    row of the history  f: write, node: "0"
+    in `Labels`         "0": {"account": 7}
 """
 
 from __future__ import annotations
@@ -39,18 +44,21 @@ class Labels:
         return label
 
     def label_events(self, events: Iterable[Event | None]) -> Iterator[Event | None]:
-        """Yield the events with the label of their operation."""
-        invoked: dict[int | str, str] = {}
+        """Yield the events with labels as nodes. A completion gets the label of its invocation."""
+        open_labels: dict[int | str, str] = {}
         for event in events:
             if event is None:
                 yield None
                 continue
             if event.type is EventType.INVOKE:
-                label = invoked[event.process] = self.add({})
+                label = open_labels[event.process] = self.add({})
             else:
-                label = invoked.pop(event.process, "") or self.add({})
+                label = open_labels.pop(event.process, "") or self.add({})
             fields = self._fields[label]
             fields |= {name: value for name, value in event.ignored.items() if value is not None}
+
+            # The history also loses two other things, which are kept here as if they were fields:
+            # the value with which a write completed, and that a read was named as a final one.
             if (
                 event.type is EventType.OK
                 and ALIASES.get(event.f, event.f) in OPERATIONS_WITHOUT_RESULT
@@ -64,6 +72,7 @@ class Labels:
         """Remove the key from each completed value, in a history whose values were [key value]."""
         for item in history:
             fields = self._fields[item.node]
+            # This is (key, value, result), or None if the value has no key.
             split = split_key(item.f, fields.get(COMPLETED_VALUE_FIELD), None, is_ok=True)
             fields[COMPLETED_VALUE_FIELD] = split[1] if split else fields.get(COMPLETED_VALUE_FIELD)
 

@@ -45,9 +45,11 @@ class KeyValueColumn(Column):
     key: IntegerColumn
     """Missing unless the value is a list of two items that begins with an integer."""
     numbers: IntegerColumn
-    """The payloads that are integers. Without a key, the payload is the whole value."""
+    """The payloads that are integers. Without a key, the payload is the whole value.
+
+    Its array `items` has 0 in the rows in which its mask `present` is false."""
     others: CodedColumn
-    """All other payloads."""
+    """All other payloads. Its `items` are indexes in its `dictionary` of values, or -1 for none."""
 
     @classmethod
     def of(cls, column: Column) -> KeyValueColumn:
@@ -78,7 +80,10 @@ class KeyValueColumn(Column):
         return self.numbers.present | (self.others.items >= 0)
 
     def differs_from(self, other: KeyValueColumn) -> Booleans:
-        """Return a mask of the rows whose payloads differ. Both must be taken from one column."""
+        """Return a mask of the rows whose payloads differ.
+
+        Both must be taken from one column, so that their `others` share a dictionary.
+        """
         differs: Booleans = self.numbers.items != other.numbers.items
         differs |= self.numbers.present != other.numbers.present
         differs |= self.others.items != other.others.items
@@ -88,13 +93,13 @@ class KeyValueColumn(Column):
         """Return the payloads of the wanted rows; those of all other rows are missing."""
         numbers = IntegerColumn(self.numbers.items * wanted, self.numbers.present & wanted)
         others = CodedColumn(np.where(wanted, self.others.items, -1), self.others.dictionary)
+
+        # The two need merging only if both have payloads.
         if (others.items < 0).all():
             return numbers
-        return (
-            build_column(list(iterate(others)))
-            if numbers.is_blank
-            else merge_numbers_and_others(numbers, others)
-        )
+        if numbers.is_blank:
+            return build_column(list(iterate(others)))
+        return merge_numbers_and_others(numbers, others)
 
 
 def _key_and_payload(value: Value) -> tuple[int | None, Value]:

@@ -13,8 +13,10 @@ from splitbrain.core.roles import recorded_roles
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import Glyphs
 
+# The greatest widths of a list of nodes, and of a reason. `glyphs.text` cuts texts to a width.
 NODES_LIMIT = 26
 REASON_LIMIT = 200
+# How many nodes the summary lists, and how many faults are named for one reason.
 NODES_COUNTED = 10
 IDS_SHOWN = 5
 
@@ -22,18 +24,24 @@ IDS_SHOWN = 5
 def fault_cells(fault: FaultLife, account: Account, glyphs: Glyphs) -> Sequence[str]:
     """Return the table cells of a fault: its name, shape, nodes, start and duration.
 
+    The shape is the variant of its kind, such as "majority" for a partition.
+
     A fault that was never healed lasts until the run's last phase. One that was aimed at the leader
     says "assumed leader" if nothing in the run shows who really led.
     """
     evidence = account.evidence
     end_ns = evidence.phases[-1][1].time_ns if evidence.phases else None
     start_ns = fault.injected_ns if fault.took_hold else None
-    records_leaders = evidence.expected is not None  # older runs did not record who led
+
+    # `account.terms` lists who led when. Older runs did not record that, and are recognised by
+    # having no list of expected evidence.
+    records_leaders = evidence.expected is not None
     is_guess = fault.shape == "leader" and fault.took_hold and records_leaders and not account.terms
+
+    # An id such as "kill-3" already says the kind.
+    name = fault.id if fault.shown_kind in fault.id else f"{fault.id} {fault.shown_kind}"
     return (
-        glyphs.text(
-            fault.id if fault.shown_kind in fault.id else f"{fault.id} {fault.shown_kind}", 24
-        ),
+        glyphs.text(name, 24),
         "assumed leader" if is_guess else glyphs.text(fault.variant, 24),
         glyphs.text(_nodes_text(fault.nodes, evidence), NODES_LIMIT),
         account.hit_when(fault) if fault.took_hold or fault.begun_ns is not None else "-",
@@ -83,16 +91,20 @@ class FaultReason(NamedTuple):
 
 def fault_reasons(faults: Sequence[FaultLife], glyphs: Glyphs) -> list[FaultReason]:
     """Return a line for each reason why faults were missed, not healed, or not proved."""
-    groups: dict[tuple[str, str], list[str]] = {}
+    ids_by_reason: dict[tuple[str, str], list[str]] = {}
     for fault in faults:
-        if fault.state != FaultState.EXPIRED and (fault.missed or fault.state != FaultState.HEALED):
+        went_wrong = fault.missed or fault.state != FaultState.HEALED
+        # EXPIRED only records that a node healed itself, since the controller's lease ran out.
+        if went_wrong and fault.state != FaultState.EXPIRED:
             state = "missed" if fault.missed else "not healed"
             reason = fault.reason or (f"it stayed {fault.state}" if fault.missed else "")
-            groups.setdefault((state, reason), []).append(fault.id)
+            ids_by_reason.setdefault((state, reason), []).append(fault.id)
+        # `unproved` says why the nemesis could not show that the fault was active.
         if fault.unproved is not None:
-            groups.setdefault(("unproved", fault.unproved), []).append(fault.id)
+            ids_by_reason.setdefault(("unproved", fault.unproved), []).append(fault.id)
+
     lines = []
-    for (state, reason), ids in groups.items():
+    for (state, reason), ids in ids_by_reason.items():
         if reason:
             more = f" and {len(ids) - IDS_SHOWN} more" if len(ids) > IDS_SHOWN else ""
             names = ", ".join(glyphs.text(item, 24) for item in ids[:IDS_SHOWN])

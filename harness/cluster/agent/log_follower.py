@@ -1,7 +1,11 @@
-"""The process that keeps the copies of `log_copy` up to date, from before a run to its end.
+"""The background process that copies the daemons' log files on a node while they are written.
 
-The follower polls the logs; each poll is a *look*. Its state is on disk, so that it survives a
-reboot: the patterns, a numbered folder with the copy for each, and notes on what was lost.
+Reading them at the end of the run would miss what was emptied or rotated away. So the controller
+sends `begin` with glob patterns for the files, and `finish` to learn where the copies are. In
+between, the follower polls one `LogCopy` for each pattern; each poll is a *look*.
+
+Its state is on disk, so that it survives a reboot: the patterns, a numbered folder with the copy
+for each, and notes on what was lost.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from . import background, paths
 from .log_copy import LogCopy
 
 RECORD = paths.VOLATILE / "log-follower.json"
+"""Identifies the follower process, so that a later request can stop it."""
 _FOLDER = paths.LOGS / "followed"
 _PATTERNS = _FOLDER / "patterns.json"
 _LOSSES = _FOLDER / "losses.jsonl"
@@ -63,7 +68,8 @@ def catch_up() -> None:
 def finish(_request: dict[str, Any]) -> dict[str, Any]:
     """Stop following; return for each pattern its "parts", and what was "lost" of it.
 
-    A part is a path on this node, with the offset at which the run's bytes begin.
+    A part is a copy of one log file from some offset on. It is returned as its path on this node,
+    with the offset in it at which the run's bytes begin.
     """
     copies = _stop_and_copy_rest()
 
@@ -111,6 +117,7 @@ def _follow() -> None:
     The caller has blocked SIGTERM, so the signal cannot end the process in the middle of a look.
     `sigtimedwait` receives it between two looks.
     """
+    # Each followed file stays open, so that it can be read to its end even after it is deleted.
     _, max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_open_files, max_open_files))
     copies = _copies()

@@ -1,7 +1,10 @@
 """What `doctor` and `cleanup` do for pods.
 
 A *right* is an RBAC permission, written as "VERB RESOURCE". A *fault pod* is the privileged pod
-from which faults are injected, see `fault_pods`.
+from which faults are injected, see `fault_pods`. Each machine that runs tested pods gets one.
+
+`source` is the value of `--cluster`, and its `Target` is one of two things: pods that are running
+already, or the manifests in a YAML file, for which a run creates a namespace.
 """
 
 from __future__ import annotations
@@ -42,17 +45,22 @@ def examine(source: str) -> Iterator[Examined]:
     Each result is a subject, its status, and pairs of a remark and advice.
     Raises: UsageError for a bad source.
     """
+    # These are Linux's network namespaces on this machine, not those of Kubernetes.
     require_namespaces()
     target = find_target(source)
+    # `REACH` is the remark that partitions leave the API server reachable.
     yield f"{len(target.nodes)} pods in {target.kubectl.context}", "OK", [(REACH, "")]
-    if os.geteuid() != 0 and (lack := refusal(signs())):
-        yield "network of clients", "MISSING", [lack]
+    # Without root, ask whether this machine lets ordinary users create Linux namespaces.
+    if os.geteuid() != 0 and (reason_and_advice := refusal(signs())):
+        yield "network of clients", "MISSING", [reason_and_advice]
+
     if target.manifests:  # nothing else can be asked about a namespace that does not exist yet
         missing_rights = _find_missing_rights(
             target.kubectl, ("create namespaces", "delete namespaces")
         )
         yield _report_rights(missing_rights, "manifests need that")
         return
+
     fault_pods = FaultPods(target.kubectl, {})
     missing_rights = [
         *_find_missing_rights(target.kubectl, _TESTED_POD_RIGHTS),
@@ -63,7 +71,7 @@ def examine(source: str) -> Iterator[Examined]:
         try:
             with contextlib.closing(fault_pods):
                 for machine in {pod.machine for pod in target.pods()} - {""}:
-                    fault_pods.on(machine)
+                    fault_pods.on(machine)  # starts the fault pod of that machine
             yield "fault pod", "OK", ()
         except SetupError as error:
             what = str(error).removesuffix(f"; {error.advice}")
@@ -99,6 +107,7 @@ def _heal_pods(target: Target) -> list[str]:
 
 def _find_missing_rights(kubectl: Kubectl, rights: Sequence[str]) -> list[str]:
     def is_granted(right: str) -> bool:
+        # "get pods/log" becomes `kubectl auth can-i get pods --subresource=log`.
         verb, resource, *part = right.replace("/", " --subresource=").split()
         return kubectl.attempt("auth", "can-i", verb, resource, *part)[0] == 0
 

@@ -33,6 +33,7 @@ _PRELOAD_LIMIT_S = 60.0
 _PRELOAD_SCRIPT = """PATH=$PATH:/usr/sbin:/sbin
 modprobe -aq fuse nfnetlink_queue sch_netem tun nf_tables nft_reject_inet
 nft list tables"""
+# Reboots in the background after a moment, so that the SSH command can return first.
 _REBOOT_SCRIPT = """sync; setsid sh -c 'sleep 0.3; systemctl --force reboot || reboot -f' \
 >/dev/null 2>&1 </dev/null &"""
 # Prints the boot id, but fails until the machine has its private address, $1. Daemons bind to that
@@ -43,7 +44,11 @@ cat /proc/sys/kernel/random/boot_id"""
 
 
 class VirtualCluster(LastingCluster[R]):
-    """A cluster whose hosts are virtual machines."""
+    """A cluster whose hosts are virtual machines, which outlive runs.
+
+    It overrides the hooks with which its base classes restart and prepare hosts. A subclass must
+    set `_off` and implement `_power`. `R` is the type of its state between `up` and `down`.
+    """
 
     name = "vagrant"
 
@@ -67,6 +72,7 @@ class VirtualCluster(LastingCluster[R]):
         self.host(node).run(("sync",), timeout_s=_SYNC_LIMIT_S * self.topology.pace)
 
     def _reboot(self, node: str) -> Mapping[str, Value]:
+        """Reboot a machine, and return its old and new boot id as the proof."""
         host = self.host(node)
         before = self._read_boot_id(host)
         host.run(("sh", "-c", _REBOOT_SCRIPT))
@@ -89,6 +95,7 @@ class VirtualCluster(LastingCluster[R]):
         return "the machine is off" if node in self._off else None
 
     def _prepare(self, node: str) -> None:
+        """Prepare a machine that has booted, or that is used for the first time."""
         # A host without a real clock of its own is a container. It shares the kernel of the
         # machine that runs it, into which we must not load modules.
         if isinstance(self.clocks, RealClocks):

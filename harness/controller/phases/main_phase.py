@@ -1,4 +1,8 @@
-"""The phases `main` and `heal`: clients perform the load while a scheduler injects the faults."""
+"""The phases `main` and `heal`: clients perform the load while a scheduler injects the faults.
+
+The scheduler begins with the faults that are known in advance. A run may also have a pacer, which
+gives the scheduler further faults during the load, and may prolong the load or end it early.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +33,11 @@ class MainPhase:
 
     run: RunState
     faults: FaultSelection
+    """The nemeses that work on this cluster, and their schedule."""
     watches: Watches
+    """Gather what the history does not show, such as who leads."""
     pacing: Pacing
+    """Creates the pacer, if the run needs one."""
     healer: Healer
     is_loading: bool = False
     """Whether the clients are performing the load right now."""
@@ -50,6 +57,7 @@ class MainPhase:
         played = Played(left_out={**self.faults.left_out})
         pacer = self.pacing.make_pacer(load, played)
 
+        # Start recording which files the daemons write, and where faults pause their threads.
         self.watches.observer.begin(run.specs)
         self.watches.threads.begin(
             self.faults.nemeses.values(), run.experiment.system.code_packages
@@ -91,6 +99,7 @@ class MainPhase:
         if pacer is not None:  # the pacer decides when the load ends
             generator = without_time_limit(generator, load.time_limit_s)
             run.workers.should_prolong = lambda: pacer.should_prolong(scheduler.elapsed_s())
+        # Keep reading a key that fails during a fault, to see whether its shard ever fails over.
         generator = add_key_retries(generator, run.experiment, load, scheduler.events)
 
         def should_end_early() -> bool:
@@ -133,12 +142,14 @@ class MainPhase:
             journal=run.journal,
             seed=run.plan.seed,
             make_watch=self._watch_condition,
+            # A plan for a replay may say which nodes each fault has hit before.
             recorded_targets={resolved.fault.id: resolved for resolved in run.plan.resolved or ()},
             periodic_work=partial(self.watches.poll, lambda: self.is_loading),
             skips_readiness_wait=lambda: run.control.stopped,
         )
 
     def _watch_condition(self, start: When) -> Watch:
+        """Return the watch for a fault that starts when a condition holds, instead of at a time."""
         run = self.run
         journal = run.directory.follow_journal()
         return make_watch(start, run.system, run.cluster, run.specs, journal)

@@ -21,9 +21,12 @@ SETUP_LIMIT_S = 60.0
 
 def begin_setup(run: RunState, clients: RunClients, faults: FaultSelection) -> None:
     """Journal which evidence the run must leave, and wait until the system can take operations."""
+    # Limit the workload's large values to the free disk space and memory of the hosts.
     run.experiment = fit_values_to_hosts(run.experiment, run.specs)
+    # Save the facts (with no new ones) and the schedule now, since the controller may die later.
     run.store_facts({})
     faults.select_schedule()
+
     expected = list_expected_evidence(
         run.system,
         run.cluster,
@@ -34,6 +37,7 @@ def begin_setup(run: RunState, clients: RunClients, faults: FaultSelection) -> N
     run.enter_phase("setup", limit_s=SETUP_LIMIT_S, expected=expected.to_value())
 
     clients.create_workers()
+    # Wait until the system has settled. The text describes the problem if it does not.
     run.make_settler().settle("the system has not come up")
     _record_version(run)
     run.failures.plugins.raise_if_fatal()

@@ -1,5 +1,9 @@
 """Reads the events of a file in EDN, the notation of Jepsen's history.edn. Each is a map.
 
+    {:type :ok, :f :cas, :value [1 2], :process 3}    ; `:ok` is a keyword, `[1 2]` a vector
+    #jepsen.history.Op{:type :invoke, :f :read}       ; a tag names the type of the next value
+    #_{:type :ok}                                     ; `#_` discards the next value
+
 A line that holds exactly one map is parsed directly, by `parse_one_map_line`. Other lines go
 through a `Splitter`, which finds maps that span or share lines. The module `edn_value` does the
 parsing. If it fails on a map, the fields are parsed one by one, and only those that matter must be
@@ -40,7 +44,9 @@ _END = r"(?=[\s,}\]]|$)"
 # The quantifiers `++` and `*+` are possessive: they never backtrack, which here would only cost
 # time. They are not applied to groups in these patterns, because Python before 3.11.5 then accepts
 # partial matches (gh-106052).
+# The four alternatives: -12 or 12N (a big integer), :keyword, "text", and a constant.
 _SCALAR = rf'(?:-?\d++N?+{_END}|:[\w./?!*+<>=-]++{_END}|"[^"\\]*+"|(?:nil|true|false){_END})'
+# Scalars in brackets, perhaps tagged as a tuple. Commas count as white space.
 _VECTOR = rf"(?:#{TUPLE} )?\[[\s,]*+(?:{_SCALAR}[\s,]*+)*\]"
 _PAIR = rf"(:[\w./?!*+<>=-]++)[\s,]++({_SCALAR}|{_VECTOR})"
 PLAIN_VALUE_PATTERN = rf"{_SCALAR}|{_VECTOR}"
@@ -50,13 +56,16 @@ _PLAIN_MAP = re.compile(rf"\{{[\s,]*+(?:{_PAIR}[\s,]*+)*\}}")
 _PAIR_REGEX = re.compile(_PAIR)
 _SCALAR_REGEX = re.compile(_SCALAR)
 _PLAIN_VALUE = re.compile(rf"{_SCALAR}|{_VECTOR}")
+# What a `Splitter` stops at: a quote, a comment, an escaped character, or a bracket.
 _TOKENS = re.compile(r'"|;|\\.|[\[({]|[\])}]')
 _STRING_END = re.compile(r'(?:[^"\\]|\\.)*"', re.DOTALL)
+# A tag such as `#jepsen.history.Op`, if a map follows it.
 _OPERATION_TAG = re.compile(r"#[\w./-]{0,99}(?:history|core|knossos\.op)[\w./-]{0,99}\s*+(?=\{)")
 _ONE_MAP_LINE = re.compile(rf"[\s,]*+(?:{_OPERATION_TAG.pattern})?(\{{[^;]*\}})[\s,]*")
 _CLOSING = {"[": "]", "(": ")"}
 
 _NEMESIS_FIELDS = ("process", "type", "f")
+"""The fields that `_parse_field_by_field` keeps of an event of the nemesis."""
 _ONLY_SHOWN = ("node", "error")
 """Fields that are only displayed: values that cannot be parsed are kept as written."""
 
@@ -65,8 +74,12 @@ _BETWEEN_MAPS = re.compile(
     | (?P<form> "(?:[^"\\]++|\\.)*+" | \\.[^\s,;"()\[\]{}]*+ | [^\s,;"\\()\[\]{}\#^]++ )""",
     re.VERBOSE,
 )
-"""Matches what may occur between maps: a tag, and forms that are discarded by `#_` or are
-metadata."""
+"""Matches one piece of the text between maps. White space and closing brackets have no group.
+
+    skip   `#_` (discard), or `^` or `#^` (metadata): the next form is no event
+    tag    such as `#jepsen.history.Op`
+    form   a string, a character or a bare word, which is allowed only after a `skip`
+"""
 
 
 def edn_maps(path: Path) -> Iterator[tuple[int, dict[str, Value]]]:

@@ -1,4 +1,4 @@
-"""Tables of the available names, and of what this machine lacks."""
+"""Prints the tables of `splitbrain list` (names or stored runs) and of `splitbrain doctor`."""
 
 from __future__ import annotations
 
@@ -39,10 +39,11 @@ def show_listing(console: Console, title: str, rows: Mapping[str, str]) -> None:
 
 
 def show_runs(console: Console, rows: Sequence[Mapping[str, Any]]) -> None:
-    """Print runs with their verdicts. rows: as in the table of the store.
+    """Print runs with their verdicts. rows: from `Listing.rows`, one for each run, hunt or series.
 
-    A table would break words and paths to fit the terminal. The test, options and faults of a run
-    get a second line there. In a pipe each run has one line, for tools such as grep.
+    The columns are aligned by hand, because a Rich table would break words and paths to fit the
+    terminal. On a terminal, the test, options and faults of a run get a second line. In a pipe each
+    run has one line, for tools such as grep.
     """
     if not rows:
         console.print(Text("no runs", style="dim"))
@@ -72,7 +73,12 @@ def _describe_plan(row: Mapping[str, Any], glyphs: Glyphs) -> str:
 
 
 def _cells_of_run(row: Mapping[str, Any], glyphs: Glyphs) -> list[Text]:
-    verdict = "unknown match" if row["matches"] == "unknown" else row["counts"] or row["verdict"]
+    """Return a run's verdict, its path in the store, its seed, and the problems that it found."""
+    # Only a hunt or a series of seeds has counts, such as "3 of 20 invalid".
+    verdict = row["counts"] or row["verdict"]
+    if row["matches"] == "unknown":
+        verdict = "unknown match"  # it is not known whether the run matches the user's search
+
     is_judged = row["verdict"] in [*Status]
     style = STATUS_STYLES[Status(row["verdict"])] if is_judged else ""
     texts = (f"{row['family']}/{row['name']}", row["seed"], ", ".join(row["found"]))

@@ -1,7 +1,16 @@
 """The list of the files that daemons have created, which outlasts the controller and power cuts.
 
-Each line is [daemon, path, state]. The state is EXPECTED while a daemon's call is about to create
-the path, then the file's identity, or null if the call failed.
+A host that outlives the run also has files of other programs. Outside the declared data
+directories, faults and the clean-up may touch only the files in this list.
+
+`creation_watch` intercepts the daemons' system calls, and adds lines of [daemon, path, state]:
+
+    ["db", "/srv/x", "expected"]       a call is about to create the path
+    ["db", "/srv/x", "INODE BIRTH"]    it has done so
+    ["db", "/srv/x", null]             or it has failed
+
+The inode number and the time of birth are the file's *identity*. They tell it from a file that
+someone else puts at that path later.
 
 Syncing a growing file would commit the file system's journal, and so save data that a daemon forgot
 to sync. Therefore lines overwrite zeros that were written long before.
@@ -30,6 +39,7 @@ class Creations:
         self.daemon_of: dict[str, str] = {}
         """Every path that a daemon has created at some time."""
         self.expected: set[str] = set()
+        """The paths whose latest state is `EXPECTED`."""
         self._identities: set[tuple[str, str | None]] = set()
         self._end = 0
         """The offset after the last line that was read."""
@@ -46,6 +56,7 @@ class Creations:
         """Read the lines that were added."""
         with contextlib.suppress(FileNotFoundError), _file().open("rb") as file:
             file.seek(self._end)
+            # The lines end where the reserve of zeros begins.
             while file.peek(1)[:1] != b"\0" and (line := file.readline()).endswith(b"\n"):
                 self._end += len(line)
                 with contextlib.suppress(ValueError):  # torn by a power cut
@@ -57,6 +68,7 @@ class Creations:
         with _file().open("r+b", buffering=0) as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             self.refresh()
+            # After that refresh, `_end` is also past the lines of other processes.
             if self._end + len(line) > os.fstat(file.fileno()).st_size:
                 _grow()
             os.pwrite(file.fileno(), line, self._end)
