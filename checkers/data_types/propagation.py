@@ -36,26 +36,35 @@ class Propagation(HistoryChecker):
         final = final_phase(evidence)
         if (reason := unsettled_reason(evidence)) is not None or final is None:
             return unknown(str(reason))
-        if len({str(item.key) for item in history}) > 1:
+        if len({str(operation.key) for operation in history}) > 1:
             return unknown("propagation checks one set, and the history has several keys")
 
-        done = [item for item in history if item.took_effect]
-        reads = [item for item in done if item.f == "read"]
-        attempted = set[Value]().union(*(_elements(item) for item in history if item.f != "read"))
-        # Only operations from before the final phase, which begins at the index `final[0]`, make an
-        # element required. An add with an unknown outcome may take effect so late that some final
-        # reads return its element and others do not, and that is not a loss.
-        first_shown = _first_shown(
-            [item for item in done if item.invoke_index < final[0]], attempted
+        successes = [operation for operation in history if operation.took_effect]
+        reads = [operation for operation in successes if operation.f == "read"]
+        attempted = set[Value]().union(
+            *(_extract_elements(operation) for operation in history if operation.f != "read")
         )
-        final_reads = {item.node: item for item in reads if item.invoke_index > final[0]}
+
+        # Only operations from before the final phase make an element required. An add with an
+        # unknown outcome may take effect so late that some final reads return its element and
+        # others do not, and that is not a loss.
+        final_phase_index, _ = final
+        first_shown = _find_first_shown(
+            [operation for operation in successes if operation.invoke_index < final_phase_index],
+            attempted,
+        )
+        final_reads = {
+            operation.node: operation
+            for operation in reads
+            if operation.invoke_index > final_phase_index
+        }
 
         findings = AnomalyCollector()
         lost = set[Value]()
-        for node in dict.fromkeys(item.node for item in history):
+        for node in dict.fromkeys(operation.node for operation in history):
             if node not in final_reads:
                 findings.reasons.append(f"{node} could not be read at the end")
-            elif missing := first_shown.keys() - _elements(final_reads[node]):
+            elif missing := first_shown.keys() - _extract_elements(final_reads[node]):
                 element = next(element for element in first_shown if element in missing)
                 shown_by = first_shown[element]
                 text = (
@@ -70,35 +79,37 @@ class Propagation(HistoryChecker):
         survivors = {
             element: operation for element, operation in first_shown.items() if element not in lost
         }
-        latencies_ms = _latencies_ms(survivors, reads)
-        quantiles = _QUANTILES if latencies_ms else {}
-        for name, percent in quantiles.items():
-            findings.stats[f"stable_latency_{name}_ms"] = round(
-                np.percentile(latencies_ms, percent)
-            )
+        latencies_ms = _measure_latencies_ms(survivors, reads)
+        if latencies_ms:
+            for name, percent in _QUANTILES.items():
+                latency_ms = np.percentile(latencies_ms, percent)
+                findings.stats[f"stable_latency_{name}_ms"] = round(latency_ms)
         return findings.verdict(len(first_shown), "no element was added")
 
 
-def _elements(item: Operation) -> set[Value]:
-    """Return the elements that an operation shows to be in the set."""
-    items = item.result if item.f == "read" else [item.argument]
-    return (
-        {element for element in items if type(element) is int} if isinstance(items, list) else set()
-    )
+def _extract_elements(operation: Operation) -> set[Value]:
+    """Return the integers that a read returned, or the one that an add was given."""
+    values = operation.result if operation.f == "read" else [operation.argument]
+    if not isinstance(values, list):
+        return set()
+    return {element for element in values if type(element) is int}
 
 
-def _first_shown(done: Sequence[Operation], attempted: set[Value]) -> dict[Value, Operation]:
+def _find_first_shown(
+    successes: Sequence[Operation], attempted: set[Value]
+) -> dict[Value, Operation]:
     """Return for each element the first operation to end that shows it: its add, or a read.
 
     attempted: the elements that some client tried to add. All others are ignored.
     """
     first_shown: dict[Value, Operation] = {}
-    for item in sorted(done, key=lambda operation: operation.end_ns or 0):
-        first_shown |= dict.fromkeys(_elements(item).difference(first_shown) & attempted, item)
+    for success in sorted(successes, key=lambda operation: operation.end_ns or 0):
+        new_elements = _extract_elements(success).difference(first_shown) & attempted
+        first_shown |= dict.fromkeys(new_elements, success)
     return first_shown
 
 
-def _latencies_ms(
+def _measure_latencies_ms(
     first_shown: Mapping[Value, Operation], reads: Sequence[Operation]
 ) -> list[float]:
     """Return the stable latency of each element, as Jepsen defines it.
@@ -106,10 +117,12 @@ def _latencies_ms(
     That is the time from when the element was first shown to the start of the last read that misses
     it, or 0 if no later read does. Reads are visited from the latest to the earliest.
     """
-    shown_ns = {element: item.end_ns or 0 for element, item in first_shown.items()}
+    shown_ns = {element: operation.end_ns or 0 for element, operation in first_shown.items()}
     latencies_ms: list[float] = []
     for read in sorted(reads, key=lambda operation: -operation.start_ns):
-        missed = shown_ns.keys() - _elements(read)
-        latencies_ms += [max(0, read.start_ns - shown_ns.pop(element)) / 1e6 for element in missed]
+        missed = shown_ns.keys() - _extract_elements(read)
+        for element in missed:
+            latencies_ms.append(max(0, read.start_ns - shown_ns[element]) / 1e6)
+            del shown_ns[element]  # this was the last read to miss it
     # The elements that remain in `shown_ns` were not missed by any read.
     return latencies_ms + [0.0] * len(shown_ns)

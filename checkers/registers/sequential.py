@@ -5,8 +5,9 @@ Lamport, "How to make a multiprocessor computer that correctly executes multipro
 Korach 1997): most violations are found by necessary conditions, most correct histories are
 confirmed by guessing the order of the writes, and a bounded search decides the rest.
 
-An *entry* is the index of an operation in `Accesses`, and the *source* of a read is the entry
-that wrote its value. *Program order* is the order of operations within a session.
+`Accesses` holds the reads and writes as parallel arrays, and an *entry* is an index into them. The
+*source* of a read is the entry that wrote its value. `Past` is their causal order: each entry
+follows its source, and the earlier operations of its session (*program order*).
 """
 
 from __future__ import annotations
@@ -47,6 +48,21 @@ _NO_VERSION = 2**62
 """The rank of an operation without a version, which is greater than all others."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Decision:
+    """Whether a total order exists."""
+
+    in_order: bool | None
+    """None if unknown."""
+    route: str
+    """The method that decided it, for the statistics of the verdict."""
+    proof: Integers | None = None
+    """A subset of the entries that is enough to show that no total order exists. None if no such
+    subset is known."""
+    gave_up: str = ""
+    """The limit that was reached."""
+
+
 @dataclass(frozen=True)
 class Sequential(RegisterChecker):
     """Checker for sequential consistency of registers."""
@@ -74,21 +90,6 @@ class Sequential(RegisterChecker):
             )
         elif not decision.in_order and not findings.anomalies:
             findings.extend([_explain_missing_order(case, decision.proof, self.budget)])
-
-
-@dataclass(frozen=True, slots=True)
-class _Decision:
-    """Whether a total order exists."""
-
-    in_order: bool | None
-    """None if unknown."""
-    route: str
-    """The method that decided it."""
-    proof: Integers | None = None
-    """A subset of the entries that is enough to show that no total order exists. None if no such
-    subset is known."""
-    gave_up: str = ""
-    """The limit that was reached."""
 
 
 def _decide(case: RegisterHistory, findings: AnomalyCollector, budget: int) -> _Decision:
@@ -252,6 +253,8 @@ def _shrink_counterexample(case: RegisterHistory, budget: int) -> Integers:
     def may_go_on() -> bool:
         return next(tries) < _REDUCTION_TRIES
 
+    # `reduced` is delta debugging: it calls `try_removing` with ranges of the entries that are
+    # left.
     return row[list(reduced(range(len(row)), try_removing, may_go_on))]
 
 

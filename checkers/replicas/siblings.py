@@ -7,7 +7,8 @@ client had seen. The write replaces these versions.
 
 The causal order is rebuilt from the contexts, not from the decisions of the replicas. A write that
 is in no other write's context is *maximal*, and must be neither lost nor replaced. A replaced write
-must not come back, and every version must have been written by a client.
+must not come back, and every version must have been written by a client. For example, if
+two clients both read A, and then write B and C, the key must end up with B and C, and without A.
 
 If the system does not repair replicas (the fact `mends` is false), a replica may have missed a
 write and still hold the older version. Each replica is then checked only against the writes that it
@@ -44,6 +45,100 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict, unknown
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """A known write."""
+
+    dot: Dot
+    context: Seen
+    """The set of writes that its client had seen. `covers(dot)` tests for a member."""
+    acks: Sequence[str] = ()
+    """The nodes that acknowledged it as durable."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _KeyExpectation:
+    """What the replicas of one key must hold."""
+
+    evidence: KeyEvidence
+    writes: Sequence[Write]
+    unreplaced: frozenset[Dot]
+    """Writes that no writer had seen."""
+    acked: Sequence[Acked]
+    """The acknowledged writes, according to the nodes' traces."""
+    written_values: set[str] | None
+    """The values that may have been written; None if unknown."""
+    is_repaired: bool
+    """Whether the system promises that replicas receive the writes that they missed."""
+
+    def _must_have_received(self, cell: Cell, write: Write | Acked) -> bool:
+        """Return whether the node of a cell must have received a write."""
+        return self.is_repaired or cell.node in write.acks or cell.seen.covers(write.dot)
+
+    def _find_replacement(self, cell: Cell, dot: Dot) -> Write | None:
+        """Return a write that replaced a version, and that the cell's node must have received."""
+        if dot in self.unreplaced:
+            return None
+        for write in self.writes:
+            replaces_version = write.dot != dot and write.context.covers(dot)
+            if replaces_version and self._must_have_received(cell, write):
+                return write
+        return None
+
+    def check(self, cell: Cell, findings: AnomalyCollector) -> None:
+        held = {version.dot: version for version in cell.versions}
+        self._report_lost_writes(cell, held, findings)
+        self._report_wrong_versions(cell, held, findings)
+
+    def _report_lost_writes(
+        self, cell: Cell, held: Mapping[Dot, Version], findings: AnomalyCollector
+    ) -> None:
+        """Report each acknowledged write that nothing replaced, and that the cell lacks."""
+        evidence = self.evidence
+        for write in self.acked:
+            if write.dot not in self.unreplaced or write.dot in held:
+                continue
+
+            if not self._must_have_received(cell, write):
+                continue
+            # A deleted key leaves no version behind once its tombstone has been dropped.
+            if evidence.is_excused_by_delete(write, cell.node):
+                continue
+            # A gap in the traces may hide such a delete, or a write that replaced this one.
+            if not evidence.may_gap_hide_excuse(write, cell.node):
+                key = canonical(cell.key)
+                findings.add(
+                    "lost-sibling",
+                    f"the write {format_dot(write.dot)} to key {key} was acknowledged, no later "
+                    f"writer had seen it, and {cell.node} does not hold it",
+                    (show_cell(cell),),
+                )
+
+    def _report_wrong_versions(
+        self, cell: Cell, held: Mapping[Dot, Version], findings: AnomalyCollector
+    ) -> None:
+        """Report each version in the cell that was replaced, or that nobody wrote."""
+        key = canonical(cell.key)
+        for dot, version in held.items():
+            newer = self._find_replacement(cell, dot)
+            if newer is not None:
+                findings.add(
+                    "false-conflict" if newer.dot in held else "resurrected-sibling",
+                    f"{cell.node} holds the version {format_dot(dot)} of key {key}, although the "
+                    f"writer of {format_dot(newer.dot)} had seen and replaced it",
+                    (show_cell(cell),),
+                )
+            if self.written_values is None or version.deleted:
+                continue
+            if canonical(version.value) not in self.written_values:
+                findings.add(
+                    "invented-sibling",
+                    f"{cell.node} holds the version {format_dot(dot)} of key {key} with a value "
+                    "that was never written",
+                    (show_cell(cell),),
+                )
 
 
 class Siblings(DataclassChecker):
@@ -85,8 +180,10 @@ def _select_sibling_cells(dumps: Dumps) -> Iterator[Sequence[Cell]]:
 def _check_keys(
     bucket: KeyEvidence, facts: Mapping[str, Value], findings: AnomalyCollector
 ) -> None:
+    """Compare each replica's cells with what the writes to their keys should have left."""
     assert bucket.history is not None
     written_values = _collect_written_values(bucket.history)
+    # Each consistency level has its own keys, so the `name` of a write or cell is (level, key).
     acked: dict[KeyAtLevel, list[Acked]] = defaultdict(list)
     for write in bucket.writes.acked:
         acked[write.name].append(write)
@@ -106,16 +203,6 @@ def _check_keys(
         for cell in cells:
             if cell.node in bucket.dumps.find_replicas(level_and_key):
                 expectation.check(cell, findings)
-
-
-@dataclass(frozen=True, slots=True)
-class Write:
-    """A known write."""
-
-    dot: Dot
-    context: Seen
-    acks: Sequence[str] = ()
-    """The nodes that acknowledged it as durable."""
 
 
 def find_maximal(writes: Iterable[Write]) -> frozenset[Dot]:
@@ -158,86 +245,6 @@ def _collect_writes(acked: Iterable[Acked], cells: Iterable[Cell]) -> Sequence[W
         for version in cell.versions:
             writes.setdefault(version.dot, Write(version.dot, version.context))
     return [*writes.values()]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _KeyExpectation:
-    """What the replicas of one key must hold."""
-
-    evidence: KeyEvidence
-    writes: Sequence[Write]
-    unreplaced: frozenset[Dot]
-    """Writes that no writer had seen."""
-    acked: Sequence[Acked]
-    written_values: set[str] | None
-    """The values that may have been written; None if unknown."""
-    is_repaired: bool
-    """Whether the system promises that replicas receive the writes that they missed."""
-
-    def _must_have_received(self, cell: Cell, write: Write | Acked) -> bool:
-        """Return whether the node of a cell must have received a write."""
-        return self.is_repaired or cell.node in write.acks or cell.seen.covers(write.dot)
-
-    def _find_replacement(self, cell: Cell, dot: Dot) -> Write | None:
-        """Return a write that replaced a version, and that the cell's node must have received."""
-        if dot in self.unreplaced:
-            return None
-        for write in self.writes:
-            replaces_version = write.dot != dot and write.context.covers(dot)
-            if replaces_version and self._must_have_received(cell, write):
-                return write
-        return None
-
-    def check(self, cell: Cell, findings: AnomalyCollector) -> None:
-        held = {version.dot: version for version in cell.versions}
-        self._report_lost_writes(cell, held, findings)
-        self._report_wrong_versions(cell, held, findings)
-
-    def _report_lost_writes(
-        self, cell: Cell, held: Mapping[Dot, Version], findings: AnomalyCollector
-    ) -> None:
-        """Report each acknowledged write that nothing replaced, and that the cell lacks."""
-        evidence = self.evidence
-        for write in self.acked:
-            if write.dot not in self.unreplaced or write.dot in held:
-                continue
-
-            if not self._must_have_received(cell, write) or evidence.is_excused_by_delete(
-                write, cell.node
-            ):
-                continue
-            if not evidence.may_gap_hide_excuse(write, cell.node):
-                key = canonical(cell.key)
-                findings.add(
-                    "lost-sibling",
-                    f"the write {format_dot(write.dot)} to key {key} was acknowledged, no later "
-                    f"writer had seen it, and {cell.node} does not hold it",
-                    (show_cell(cell),),
-                )
-
-    def _report_wrong_versions(
-        self, cell: Cell, held: Mapping[Dot, Version], findings: AnomalyCollector
-    ) -> None:
-        """Report each version in the cell that was replaced, or that nobody wrote."""
-        key = canonical(cell.key)
-        for dot, version in held.items():
-            newer = self._find_replacement(cell, dot)
-            if newer is not None:
-                findings.add(
-                    "false-conflict" if newer.dot in held else "resurrected-sibling",
-                    f"{cell.node} holds the version {format_dot(dot)} of key {key}, although the "
-                    f"writer of {format_dot(newer.dot)} had seen and replaced it",
-                    (show_cell(cell),),
-                )
-            if self.written_values is None or version.deleted:
-                continue
-            if canonical(version.value) not in self.written_values:
-                findings.add(
-                    "invented-sibling",
-                    f"{cell.node} holds the version {format_dot(dot)} of key {key} with a value "
-                    "that was never written",
-                    (show_cell(cell),),
-                )
 
 
 def _collect_written_values(history: History) -> dict[str, set[str]]:

@@ -85,120 +85,13 @@ class _Problem(NamedTuple):
     """False if the answers are wrong, but the system may not yet have had time to converge."""
 
 
-@dataclass(frozen=True)
-class FinalState(DataclassChecker):
-    """Checker for the final reads of sets, counters, accounts and transactions."""
-
-    data_type: str = "set"
-    only_divergence: bool = False
-    """Whether keys that are wrong at all nodes are left to another checker."""
-
-    name = "final-state"
-    relies_on_final_reads = True
-    needs = frozenset({Need.HISTORY, Need.PHASES})
-    choices: ClassVar = {"data_type": tuple(_DATA_TYPES)}
-
-    def check(self, evidence: Evidence) -> Verdict:
-        try:
-            keys = self._collect_keys(evidence)
-        except UnsupportedHistoryError as error:
-            return unknown(str(error))
-
-        findings = AnomalyCollector()
-        excused = Counter[str]()
-        unproved = 0
-        for problem in self._find_problems(keys, evidence):
-            if fact := self._find_excuse(problem, evidence):
-                excused[fact] += 1
-            elif problem.is_proved:
-                subject = "the data" if problem.key is None else f"key {shown(problem.key)}"
-                text = f"in the end, {subject} {problem.text}"
-                findings.add(problem.anomaly, text, operations=problem.proof)
-            else:
-                unproved += 1
-
-        if unproved:
-            findings.reasons.append(
-                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
-                "changes, but the system may not have had the time to converge"
-            )
-        nothing_read = "no key was read at the end, after its last change"
-        verdict = findings.verdict(len(keys), nothing_read, keys=len(keys))
-        for fact, key_count in excused.items():
-            verdict = warn_of_weakness(verdict, fact, key_count)
-        return verdict
-
-    def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
-        """Return the keys whose answers are wrong so far, whether or not they are due."""
-        try:
-            keys = self._collect_keys(evidence)
-        except UnsupportedHistoryError:
-            return []
-        problems = self._find_problems(keys, evidence)
-        return [problem.key for problem in problems if not self._find_excuse(problem, evidence)]
-
-    def _collect_keys(self, evidence: Evidence) -> Sequence[_Key]:
-        """Return the keys that have answers. Raises: UnsupportedHistoryError."""
-        final = final_phase(evidence)
-        if final is None:
-            return []
-        final_phase_index, _ = final
-        data_type = _DATA_TYPES[self.data_type]
-        initial = evidence.facts.get(data_type.initial_fact)
-
-        # Without the fact `initial` a key starts empty, but an opening balance has no default.
-        if initial is None and data_type.initial_fact != "initial":
-            raise UnsupportedHistoryError(f"the fact {data_type.initial_fact} is missing")
-
-        history = evidence.history
-        is_earlier_read = history.is_f("read") & (history.invoke_index < final_phase_index)
-        keys: dict[str, _Key] = {}
-        for operation in history.take(history.may_take_effect & ~is_earlier_read):
-            is_final = operation.took_effect and operation.invoke_index > final_phase_index
-            for step in split_operation(operation):
-                name = canonical(step.key)
-                if name not in keys:
-                    keys[name] = _Key(step.key, data_type.states(initial))
-                if not step.is_read:
-                    keys[name].add_change(operation, step.value)
-                elif is_final:
-                    keys[name].add_final_read(operation, step.value)
-        return [key for key in keys.values() if key.reads]
-
-    def _find_problems(self, keys: Sequence[_Key], evidence: Evidence) -> Sequence[_Problem]:
-        healed_ns = max((event.time_ns for _, event in evidence.faults or ()), default=0)
-        bound_ns = round(recovery_bound_s(evidence.facts) * 1e9)
-        problems = []
-        for key in keys:
-            problem = key.find_problem(due_ns=max(healed_ns, key.changed_ns) + bound_ns)
-            if problem and (problem.anomaly == _DIVERGED or not self.only_divergence):
-                problems.append(problem)
-        return problems
-
-    def _find_excuse(self, problem: _Problem, evidence: Evidence) -> str | None:
-        """Return the fact with which the system allows a problem, or None."""
-        # No weakness excuses a value that was never written.
-        if problem.anomaly == "thin-air-read":
-            return None
-
-        # A system may declare that only some kinds of key survive a crash. The kind is the part of
-        # the key before the slash, such as "cart" in "cart/7".
-        persisted = Facts(evidence.facts).persisted_kinds
-        if persisted is not None and str(problem.key).partition("/")[0] not in persisted:
-            return "persisted"
-
-        facts = _DATA_TYPES[self.data_type].convergence_facts
-        if problem.anomaly == _DIVERGED:
-            return find_weakness(evidence, *facts)
-        return find_weakness(evidence, KEEPS_WRITES, *facts)
-
-
 @dataclass
 class _Key:
     """The changes and final reads of one key, which are added in the order of their invocation."""
 
     name: Value
     states: AllowedStates
+    """The values that the changes allow. Its `find_mismatch` returns None for such a value."""
     changed_ns: int = 0
     changed_index: int = -1
     """When the last change ended, as an index in the journal. `changed_ns` is the same as a
@@ -269,3 +162,113 @@ class _Key:
         )
         is_due = earlier.read.start_ns >= due_ns
         return _Problem(self.name, _DIVERGED, text, [earlier.read, later.read], is_due)
+
+
+@dataclass(frozen=True)
+class FinalState(DataclassChecker):
+    """Checker for the final reads of sets, counters, accounts and transactions."""
+
+    data_type: str = "set"
+    only_divergence: bool = False
+    """Whether keys that are wrong at all nodes are left to another checker."""
+
+    name = "final-state"
+    relies_on_final_reads = True
+    needs = frozenset({Need.HISTORY, Need.PHASES})
+    choices: ClassVar = {"data_type": tuple(_DATA_TYPES)}
+
+    def check(self, evidence: Evidence) -> Verdict:
+        try:
+            keys = self._collect_keys(evidence)
+        except UnsupportedHistoryError as error:
+            return unknown(str(error))
+
+        findings = AnomalyCollector()
+        excused = Counter[str]()
+        unproved = 0
+        for problem in self._find_problems(keys, evidence):
+            if fact := self._find_excuse(problem, evidence):
+                excused[fact] += 1
+            elif problem.is_proved:
+                subject = "the data" if problem.key is None else f"key {shown(problem.key)}"
+                text = f"in the end, {subject} {problem.text}"
+                findings.add(problem.anomaly, text, operations=problem.proof)
+            else:
+                unproved += 1
+
+        if unproved:
+            findings.reasons.append(
+                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
+                "changes, but the system may not have had the time to converge"
+            )
+        nothing_read = "no key was read at the end, after its last change"
+        verdict = findings.verdict(len(keys), nothing_read, keys=len(keys))
+        for fact, key_count in excused.items():
+            verdict = warn_of_weakness(verdict, fact, key_count)
+        return verdict
+
+    def keys_to_read_again(self, evidence: Evidence) -> Sequence[Value]:
+        """Return the keys whose answers are wrong so far, whether or not they are due."""
+        try:
+            keys = self._collect_keys(evidence)
+        except UnsupportedHistoryError:
+            return []
+        problems = self._find_problems(keys, evidence)
+        return [problem.key for problem in problems if not self._find_excuse(problem, evidence)]
+
+    def _collect_keys(self, evidence: Evidence) -> Sequence[_Key]:
+        """Return the keys that have answers. Raises: UnsupportedHistoryError."""
+        final = final_phase(evidence)
+        if final is None:
+            return []
+        final_phase_index, _ = final
+        data_type = _DATA_TYPES[self.data_type]
+        initial = evidence.facts.get(data_type.initial_fact)
+
+        # Without the fact `initial` a key starts empty, but an opening balance has no default.
+        if initial is None and data_type.initial_fact != "initial":
+            raise UnsupportedHistoryError(f"the fact {data_type.initial_fact} is missing")
+
+        history = evidence.history
+        is_earlier_read = history.is_f("read") & (history.invoke_index < final_phase_index)
+        keys: dict[str, _Key] = {}
+        for operation in history.take(history.may_take_effect & ~is_earlier_read):
+            is_final = operation.took_effect and operation.invoke_index > final_phase_index
+            # A step reads or changes one key. A transfer, for example, has two steps.
+            for step in split_operation(operation):
+                name = canonical(step.key)
+                if name not in keys:
+                    keys[name] = _Key(step.key, data_type.states(initial))
+                if not step.is_read:
+                    keys[name].add_change(operation, step.value)
+                elif is_final:
+                    keys[name].add_final_read(operation, step.value)
+        return [key for key in keys.values() if key.reads]
+
+    def _find_problems(self, keys: Sequence[_Key], evidence: Evidence) -> Sequence[_Problem]:
+        healed_ns = max((event.time_ns for _, event in evidence.faults or ()), default=0)
+        bound_ns = round(recovery_bound_s(evidence.facts) * 1e9)
+        problems = []
+        for key in keys:
+            problem = key.find_problem(due_ns=max(healed_ns, key.changed_ns) + bound_ns)
+            if problem and (problem.anomaly == _DIVERGED or not self.only_divergence):
+                problems.append(problem)
+        return problems
+
+    def _find_excuse(self, problem: _Problem, evidence: Evidence) -> str | None:
+        """Return the fact with which the system allows a problem, or None."""
+        # No weakness excuses a value that was never written.
+        if problem.anomaly == "thin-air-read":
+            return None
+
+        # A system may declare that only some kinds of key survive a crash. The kind is the part of
+        # the key before the slash, such as "cart" in "cart/7".
+        persisted = Facts(evidence.facts).persisted_kinds
+        if persisted is not None and str(problem.key).partition("/")[0] not in persisted:
+            return "persisted"
+
+        # A weakness is one of these promises that the system has declared false.
+        facts = _DATA_TYPES[self.data_type].convergence_facts
+        if problem.anomaly == _DIVERGED:
+            return find_weakness(evidence, *facts)
+        return find_weakness(evidence, KEEPS_WRITES, *facts)

@@ -60,112 +60,65 @@ class Entries:
     value: Integers
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Record:
-    """The logs of a history. Offsets are represented as positions, see `Scale`.
+@dataclass(frozen=True, slots=True)
+class Scale:
+    """Converts offsets to positions, and positions back to text.
 
-    begin, end: by row, when the operation began and ended.
+    Adding 1 to the position of an offset never skips the next offset: the sum is either the
+    position of that next offset, or lies between the two.
     """
 
-    history: History
-    scale: Scale
-    begin: Integers
-    end: Integers
-    key: Integers
-    """By row, the number of its log."""
-    key_limit: int
-    """An exclusive upper bound of the numbers in `key`."""
-    value: Integers
-    """By row, the number of the value that a send was to add."""
-    value_limit: int
-    """An exclusive upper bound of the numbers in `value`."""
-    sent: Entries
-    """The entries of successful sends that returned their offset."""
-    polled: Entries
-    """The entries that polls returned, each in order."""
-    poll_rows: Integers
-    """Rows of successful polls."""
-    poll_sizes: Integers
-    """By item of `poll_rows`, the number of entries that it returned."""
-    requested_offset: Integers
-    """By item of `poll_rows`, the offset at which it asked to begin."""
-    has_requested: Booleans
-    """By item of `poll_rows`, whether it asked for an offset."""
-    malformed_polls: Integers
-    """Polls that returned something other than entries."""
-    has_malformed_poll: Booleans
-    """By log, whether it has a malformed poll, whose entries are missing from `polled`."""
+    has_integer_offsets: bool = True
+    """Whether all offsets are small integers, which are their own position. Otherwise the position
+    of an offset is twice its rank."""
+    texts: Sequence[str] = ()
+    """All offsets in order."""
+    _ranks: Mapping[Number, int] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, history: History) -> Record:
-        is_send = history.is_f("send")
-        is_ok = history.took_effect
-        sends = np.flatnonzero(is_ok & is_send)
-        polls = np.flatnonzero(is_ok & ~is_send)
-        results = PollResults.of(history.result.take(polls))
-        malformed = polls[~results.is_valid]
-        polls = polls[results.is_valid]
-        counts = results.counts
+    def of(cls, columns: Sequence[Column]) -> Scale:
+        """Build a scale for all offsets of columns that `_prefer_integers` has returned."""
+        if all(_is_small(column) for column in columns):
+            return cls()
+        texts: dict[Number, str] = {}
+        for column in columns:
+            coded = column.codes()
+            used = np.unique(coded.items[coded.items >= 0]).tolist()
+            for text in (coded.dictionary[code] for code in used):
+                number = _parse_offset(from_canonical(text))
+                if number is not None:
+                    texts.setdefault(number, text)
+        order = sorted(texts)
+        ranks = {item: at for at, item in enumerate(order)}
+        return cls(has_integer_offsets=False, texts=[texts[item] for item in order], _ranks=ranks)
 
-        # Offsets occur in the results of sends and polls, and as the arguments of polls. Convert
-        # all three to positions on one scale.
-        send_column = _prefer_integers(history.result.take(sends))
-        poll_column = _prefer_integers(results.offsets)
-        request_column = _prefer_integers(history.argument.take(polls))
-        scale = Scale.of([send_column, poll_column, request_column])
-        sent_offsets, has_offset = scale.positions(send_column)
-        polled_offsets, _ = scale.positions(poll_column)
-        requested, has_requested = scale.positions(request_column)
+    def positions(self, column: Column) -> tuple[Integers, Booleans]:
+        """Return the position of each row's offset, and a mask of the rows that have an offset."""
+        if self.has_integer_offsets:
+            assert isinstance(column, IntegerColumn)
+            return column.items, column.present
+        coded = column.codes()
+        numbers = [_parse_offset(from_canonical(text)) for text in coded.dictionary]
+        # -1 means "not an offset". The dictionary may also have offsets that no row uses. Those may
+        # lack a rank, and their default of 0 is never looked up.
+        position_by_code = [
+            -1 if item is None else 2 * self._ranks.get(item, 0) for item in numbers
+        ]
+        # Null has the code -1, which selects the extra last item.
+        position_by_row: Integers = np.array([*position_by_code, -1], np.int64)[coded.items]
+        return np.maximum(position_by_row, 0), position_by_row >= 0
 
-        # Number sent and polled values together, so that equal values get equal numbers.
-        # `pairs` is for compare-and-sets, which logs do not have, so it gets an empty column.
-        numbered = number_values(
-            [history.argument, results.values], pairs=build_blank_coded_column(0), initial=None
-        )
-        value, polled_values = numbered.singles
+    def position(self, value: Value) -> int | None:
+        number = _parse_offset(value)
+        if self.has_integer_offsets or number is None:
+            return number if type(number) is int else None
+        return 2 * self._ranks[number] if number in self._ranks else None
 
-        # Free these columns early, since they may have millions of values.
-        del results, send_column, poll_column, request_column
-
-        codes = history.key.codes().items.astype(np.int64)
-        key, keys = compact_integers(codes, codes >= 0)
-        is_incomplete = np.zeros(keys, np.bool_)
-        is_incomplete[key[malformed]] = True
-        sends = sends[has_offset]
-        sent_offsets = sent_offsets[has_offset]
-        begin, end = compute_times(history)
-        return cls(
-            history=history,
-            scale=scale,
-            begin=begin,
-            end=end,
-            key=key,
-            key_limit=keys,
-            value=value,
-            value_limit=numbered.limit,
-            sent=Entries(row=sends, offset=sent_offsets, value=value[sends]),
-            polled=Entries(
-                row=np.repeat(polls, counts), offset=polled_offsets, value=polled_values
-            ),
-            poll_rows=polls,
-            poll_sizes=counts,
-            requested_offset=requested,
-            has_requested=has_requested,
-            malformed_polls=malformed,
-            has_malformed_poll=is_incomplete,
-        )
-
-    def pack_log_and_value(self, sends: Integers) -> Integers:
-        """Return an integer for each send, which is equal for sends of one value to one log."""
-        return self.key[sends] * self.value_limit + self.value[sends]
-
-    def value_at(self, row: int, offset: int) -> Value:
-        """Return the original value that a send added, or that a poll returned at a position."""
-        operation = self.history[row]
-        if operation.f == "send":
-            return cast("Value", operation.argument)
-        pairs = operation.result if isinstance(operation.result, list) else []
-        return next((pair[1] for pair in pairs if self.scale.position(pair[0]) == offset), None)
+    def format_offset(self, position: int) -> str:
+        if self.has_integer_offsets:
+            return str(position)
+        rank, is_after = divmod(position, 2)
+        return f"after {self.texts[rank]}" if is_after else self.texts[rank]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -236,6 +189,116 @@ class PollResults:
         )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record:
+    """The logs of a history. Offsets are represented as positions, see `Scale`.
+
+    begin, end: by row, when the operation began and ended. These numbers only order the events,
+    and are no clock times. An operation of unknown outcome ends after all others.
+    """
+
+    history: History
+    scale: Scale
+    begin: Integers
+    end: Integers
+    key: Integers
+    """By row, the number of its log."""
+    key_limit: int
+    """An exclusive upper bound of the numbers in `key`."""
+    value: Integers
+    """By row, the number of the value that a send was to add."""
+    value_limit: int
+    """An exclusive upper bound of the numbers in `value`."""
+    sent: Entries
+    """The entries of successful sends that returned their offset."""
+    polled: Entries
+    """The entries that polls returned, each in order."""
+    poll_rows: Integers
+    """Rows of successful polls."""
+    poll_sizes: Integers
+    """By item of `poll_rows`, the number of entries that it returned."""
+    requested_offset: Integers
+    """By item of `poll_rows`, the offset at which it asked to begin."""
+    has_requested: Booleans
+    """By item of `poll_rows`, whether it asked for an offset."""
+    malformed_polls: Integers
+    """Polls that returned something other than entries."""
+    has_malformed_poll: Booleans
+    """By log, whether it has a malformed poll, whose entries are missing from `polled`."""
+
+    @classmethod
+    def of(cls, history: History) -> Record:
+        is_send = history.is_f("send")
+        is_ok = history.took_effect
+        send_rows = np.flatnonzero(is_ok & is_send)
+        poll_rows = np.flatnonzero(is_ok & ~is_send)
+        results = PollResults.of(history.result.take(poll_rows))
+        malformed = poll_rows[~results.is_valid]
+        poll_rows = poll_rows[results.is_valid]
+        counts = results.counts
+
+        # Offsets occur in the results of sends and polls, and as the arguments of polls. Convert
+        # all three to positions on one scale.
+        send_column = _prefer_integers(history.result.take(send_rows))
+        poll_column = _prefer_integers(results.offsets)
+        request_column = _prefer_integers(history.argument.take(poll_rows))
+        scale = Scale.of([send_column, poll_column, request_column])
+        sent_offsets, has_offset = scale.positions(send_column)
+        polled_offsets, _ = scale.positions(poll_column)
+        requested, has_requested = scale.positions(request_column)
+
+        # Number sent and polled values together, so that equal values get equal numbers.
+        # `pairs` is for compare-and-sets, which logs do not have, so it gets an empty column.
+        numbered = number_values(
+            [history.argument, results.values], pairs=build_blank_coded_column(0), initial=None
+        )
+        value, polled_values = numbered.singles  # one array for each of the two columns
+
+        # Free these columns early, since they may have millions of values.
+        del results, send_column, poll_column, request_column
+
+        # Give each log a small number. The log without a key gets 0.
+        key_codes = history.key.codes().items.astype(np.int64)
+        key, key_limit = compact_integers(key_codes, key_codes >= 0)
+        has_malformed_poll = np.zeros(key_limit, np.bool_)
+        has_malformed_poll[key[malformed]] = True
+        send_rows = send_rows[has_offset]
+        sent_offsets = sent_offsets[has_offset]
+        begin, end = compute_times(history)
+        return cls(
+            history=history,
+            scale=scale,
+            begin=begin,
+            end=end,
+            key=key,
+            key_limit=key_limit,
+            value=value,
+            value_limit=numbered.limit,
+            sent=Entries(row=send_rows, offset=sent_offsets, value=value[send_rows]),
+            polled=Entries(
+                row=np.repeat(poll_rows, counts), offset=polled_offsets, value=polled_values
+            ),
+            poll_rows=poll_rows,
+            poll_sizes=counts,
+            requested_offset=requested,
+            has_requested=has_requested,
+            malformed_polls=malformed,
+            has_malformed_poll=has_malformed_poll,
+        )
+
+    def pack_log_and_value(self, sends: Integers) -> Integers:
+        """Return an integer for each send, which is equal for sends of one value to one log."""
+        return self.key[sends] * self.value_limit + self.value[sends]
+
+    def value_at(self, row: int, offset: int) -> Value:
+        """Return the original value that a send added, or that a poll returned at a position."""
+        operation = self.history[row]
+        if operation.f == "send":
+            return cast("Value", operation.argument)
+        pairs = operation.result if isinstance(operation.result, list) else []
+        return next((pair[1] for pair in pairs if self.scale.position(pair[0]) == offset), None)
+
+
 def _integer_pairs(texts: Sequence[str]) -> tuple[Integers, Integers, Integers] | None:
     """Return the number of pairs in each canonical text, and their first and second integers.
 
@@ -279,67 +342,6 @@ def _parse_offset(value: Value) -> Number | None:
     if isinstance(value, str) and (redis_id := _REDIS.fullmatch(value)):
         return (int(redis_id[1]) << 64) + int(redis_id[2])
     return parse_number(value)
-
-
-@dataclass(frozen=True, slots=True)
-class Scale:
-    """Converts offsets to positions, and positions back to text.
-
-    Adding 1 to the position of an offset never skips the next offset: the sum is either the
-    position of that next offset, or lies between the two.
-    """
-
-    has_integer_offsets: bool = True
-    """Whether all offsets are small integers, which are their own position. Otherwise the position
-    of an offset is twice its rank."""
-    texts: Sequence[str] = ()
-    """All offsets in order."""
-    _ranks: Mapping[Number, int] = field(default_factory=dict)
-
-    @classmethod
-    def of(cls, columns: Sequence[Column]) -> Scale:
-        """Build a scale for all offsets of columns that `_prefer_integers` has returned."""
-        if all(_is_small(column) for column in columns):
-            return cls()
-        texts: dict[Number, str] = {}
-        for column in columns:
-            coded = column.codes()
-            used = np.unique(coded.items[coded.items >= 0]).tolist()
-            for text in (coded.dictionary[code] for code in used):
-                number = _parse_offset(from_canonical(text))
-                if number is not None:
-                    texts.setdefault(number, text)
-        order = sorted(texts)
-        ranks = {item: at for at, item in enumerate(order)}
-        return cls(has_integer_offsets=False, texts=[texts[item] for item in order], _ranks=ranks)
-
-    def positions(self, column: Column) -> tuple[Integers, Booleans]:
-        """Return the position of each row's offset, and a mask of the rows that have an offset."""
-        if self.has_integer_offsets:
-            assert isinstance(column, IntegerColumn)
-            return column.items, column.present
-        coded = column.codes()
-        numbers = [_parse_offset(from_canonical(text)) for text in coded.dictionary]
-        # -1 means "not an offset". The dictionary may also have offsets that no row uses. Those may
-        # lack a rank, and their default of 0 is never looked up.
-        position_by_code = [
-            -1 if item is None else 2 * self._ranks.get(item, 0) for item in numbers
-        ]
-        # Null has the code -1, which selects the extra last item.
-        position_by_row: Integers = np.array([*position_by_code, -1], np.int64)[coded.items]
-        return np.maximum(position_by_row, 0), position_by_row >= 0
-
-    def position(self, value: Value) -> int | None:
-        number = _parse_offset(value)
-        if self.has_integer_offsets or number is None:
-            return number if type(number) is int else None
-        return 2 * self._ranks[number] if number in self._ranks else None
-
-    def format_offset(self, position: int) -> str:
-        if self.has_integer_offsets:
-            return str(position)
-        rank, is_after = divmod(position, 2)
-        return f"after {self.texts[rank]}" if is_after else self.texts[rank]
 
 
 def _prefer_integers(column: Column) -> Column:

@@ -8,8 +8,15 @@ with all entries that any operation showed (`KnownEntries`). A row is the index 
 the history, and a mark is a single number for a pair of log and value.
 
 For example, the send in row 0 puts "a" at offset 5, and the poll in row 1 returns "a" at 5 and "b"
-at 7. Then entry 0 is offset 5, and entry 1 is offset 7. There are three *sightings* of entries: one
-in `Record.sent` and two in `Record.polled`, each with a row, an offset and a value.
+at 7. That makes three *sightings* of two entries:
+
+    sighting               row  offset  value  entry  poll
+    0 in `Record.sent`     0    5       "a"    0
+    0 in `Record.polled`   1    5       "a"    0      0
+    1 in `Record.polled`   1    7       "b"    1      0
+
+So a variable `entry` indexes `KnownEntries`, `poll` indexes `Polls`, and `row` indexes the arrays
+`key`, `begin` and `end` of `Record`.
 
 The prefix `int-` in the name of a violation means internal: it occurs within the result of one
 poll, and not between two polls.
@@ -42,6 +49,143 @@ class Violation:
     name: str
     rows: tuple[int, ...]
     offsets: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KnownEntries:
+    """All entries that any operation showed, sorted by log and offset."""
+
+    offsets: Integers
+    """The distinct offsets of all logs, sorted."""
+    code: Integers
+    """By entry, its sort key: `log * (len(offsets) + 1) + index of its offset in offsets`."""
+    entry_by_send: Integers
+    """The index of the entry that each of `Record.sent` shows."""
+    entry_by_poll_sighting: Integers
+    """The index of the entry that each of `Record.polled` shows."""
+    informative: Integers
+    """The sightings in `Record.polled` that first show an entry, or show it with another value.
+    The others only repeat one of these, so the rules about values skip them."""
+    sighted_entry: Integers
+    """The entry of each sighting in `Record.sent` and `informative`."""
+    sighted_value: Integers
+    """The value of each of the same sightings."""
+    known_since: Integers
+    """By entry, when the first operation that showed it had ended."""
+    first_shown_row: Integers
+    """By entry, the row of the first operation that showed it."""
+    last_polled: Integers
+    """By entry, when the last poll that showed it had begun; -1 for none."""
+
+    @classmethod
+    def of(cls, record: Record) -> KnownEntries:
+        sent = record.sent
+        polled = record.polled
+        offsets, code, shown = _number_entries(record)
+        sent_entries = shown[: len(sent.row)]
+        polled_entries = shown[len(sent.row) :]
+        since, row = _find_first_operations(record, sent_entries, polled_entries, len(code))
+        informative = _find_informative_sightings(polled.value, polled_entries, len(code))
+
+        # Polls are in the order of their starts, so the last assignment to an entry is the latest.
+        last_polled = np.full(len(code), -1)
+        for part in _split_into_parts(len(polled_entries)):
+            last_polled[polled_entries[part]] = record.begin[polled.row[part]]
+        return cls(
+            offsets=offsets,
+            code=code,
+            entry_by_send=sent_entries,
+            entry_by_poll_sighting=polled_entries,
+            informative=informative,
+            sighted_entry=np.concatenate([sent_entries, polled_entries[informative]]),
+            sighted_value=np.concatenate([sent.value, polled.value[informative]]),
+            known_since=since,
+            first_shown_row=row,
+            last_polled=last_polled,
+        )
+
+    @property
+    def key(self) -> Integers:
+        """By entry, its log."""
+        return self.code // (len(self.offsets) + 1)
+
+    def count_before(self, key: Integers, offset: Integers) -> Integers:
+        """Return how many entries precede an offset of a log, including those of earlier logs."""
+        index = np.searchsorted(self.offsets, offset)  # of the first known offset at or after it
+        return np.searchsorted(self.code, key * (len(self.offsets) + 1) + index)
+
+    def get_offset(self, entry: int) -> int:
+        return int(self.offsets[self.code[entry] % (len(self.offsets) + 1)])
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Polls:
+    """Polls by log and consumer, in order.
+
+    A poll continues after the last entry of its consumer, or begins at the offset that it
+    requested. It must return every entry from there up to the last one in its result, because a log
+    only grows at its end.
+
+    For example, these are the polls of one consumer:
+
+        requested offset   none      none   none   2
+        returned offsets   5, 7      none   9      5
+        start_offset       UNKNOWN   8      8      2
+
+    first_sighting, count: the slice of `Record.polled` that it returned.
+    """
+
+    row: Integers
+    key: Integers
+    start_offset: Integers
+    """The offset from which on a poll had to return everything; `UNKNOWN` for a consumer's first
+    poll if it requested no offset."""
+    first_sighting: Integers
+    count: Integers
+    has_requested: Booleans
+    """Whether it requested an offset."""
+    is_last: Booleans
+    """Whether it is its consumer's last poll."""
+
+    @classmethod
+    def of(cls, record: Record) -> Polls:
+        row = record.poll_rows
+        consumers = Clients.of(record.history, record.malformed_polls).number
+        count = record.poll_sizes
+        first = np.cumsum(count) - count
+
+        order = order_by((row, consumers[row], record.key[row]))
+        row = row[order]
+        count = count[order]
+        first = first[order]
+        requested_offset = record.requested_offset[order]
+        is_requested = record.has_requested[order]
+        key = record.key[row]
+        consumer = consumers[row]
+
+        is_first_poll = _find_group_starts(key, consumer)
+        is_last_poll = np.append(is_first_poll, True)[1:]
+        has_entries = count > 0
+        last_offset = np.zeros(len(row), np.int64)
+        last_offset[has_entries] = record.polled.offset[(first + count - 1)[has_entries]]
+
+        # A poll leaves its consumer after its last entry, or where it began if it returned nothing.
+        # An empty poll without a request leaves it where the previous poll did.
+        offset_after = np.where(
+            has_entries, last_offset + 1, np.where(is_requested, requested_offset, UNKNOWN)
+        )
+        offset_after = _fill_forward(offset_after, has_entries | is_requested | is_first_poll)
+        offset_before = _shift_right(offset_after, fill=UNKNOWN)
+        offset_before[is_first_poll] = UNKNOWN
+        return cls(
+            row=row,
+            key=key,
+            start_offset=np.where(is_requested, requested_offset, offset_before),
+            first_sighting=first,
+            count=count,
+            has_requested=is_requested,
+            is_last=is_last_poll,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,35 +225,43 @@ class Rules:
         _, first = np.unique(entry, return_index=True)
         size = self._count_returned_entries(row)
         proof_size = size[first] + size[first + 1]
-        for sighting in first[np.argsort(proof_size, kind="stable")].tolist():
-            rows = (int(row[sighting]), int(row[sighting + 1]))
-            yield Violation("inconsistent-offsets", rows, (entries.get_offset(entry[sighting]),))
+        for index in first[np.argsort(proof_size, kind="stable")].tolist():
+            rows = (int(row[index]), int(row[index + 1]))
+            yield Violation("inconsistent-offsets", rows, (entries.get_offset(entry[index]),))
 
     def find_duplicates(self) -> Iterator[Violation]:
         """Yield values that are at more offsets than the number of times they were sent."""
         record = self.record
-        history = self.record.history
-        entries = self.entries
-        possible_sends = np.flatnonzero(history.is_f("send") & history.may_take_effect)
-        _, mark_index = index_distinct(
-            self._mark(entries.key[entries.sighted_entry], entries.sighted_value)
+        history = record.history
+        mark_by_copy, entry_by_copy, row_by_copy = self._find_copies()
+        marks, first_copy_by_mark, copy_counts = np.unique(
+            mark_by_copy, return_index=True, return_counts=True
         )
-        has_several_entries = _has_several(entries.sighted_entry, group=mark_index)
+
+        send_rows = np.flatnonzero(history.is_f("send") & history.may_take_effect)
+        send_counts = _count_occurrences(marks, among=record.pack_log_and_value(send_rows))
+        # A value without any send is left to `find_never_sent`.
+        is_duplicate = (copy_counts > send_counts) & (send_counts > 0)
+        for copy in first_copy_by_mark[is_duplicate].tolist():
+            rows = (int(row_by_copy[copy]), int(row_by_copy[copy + 1]))
+            offsets = tuple(map(self.entries.get_offset, entry_by_copy[copy : copy + 2]))
+            yield Violation("duplicate", rows, offsets)
+
+    def _find_copies(self) -> tuple[Integers, Integers, Integers]:
+        """Return columns (mark, entry, row) for the entries that share a value within their log.
+
+        Each item is a *copy*: one value at one entry, with a row that showed it there. The copies
+        of a mark are adjacent.
+        """
+        entries = self.entries
+        sighted_marks = self._mark(entries.key[entries.sighted_entry], entries.sighted_value)
+        _, mark_ranks = index_distinct(sighted_marks)
+        has_several_entries = _has_several(entries.sighted_entry, group=mark_ranks)
         entry, value, row = self._find_shortest_proofs(entries.sighted_entry[has_several_entries])
 
-        # Group these sightings by mark, and compare the size of each group with the mark's sends.
         mark = self._mark(entries.key[entry], value)
         order = np.argsort(mark, kind="stable")
-        entry = entry[order]
-        row = row[order]
-        marks, first_of_mark, offset_count = np.unique(
-            mark[order], return_index=True, return_counts=True
-        )
-
-        send_count = _count_occurrences(marks, among=record.pack_log_and_value(possible_sends))
-        for sighting in first_of_mark[(offset_count > send_count) & (send_count > 0)].tolist():
-            offsets = tuple(map(entries.get_offset, entry[sighting : sighting + 2]))
-            yield Violation("duplicate", (int(row[sighting]), int(row[sighting + 1])), offsets)
+        return mark[order], entry[order], row[order]
 
     def _mark(self, key: Integers, value: Integers) -> Integers:
         """Pack logs and values into marks, as `Record.pack_log_and_value` does for sends."""
@@ -149,8 +301,10 @@ class Rules:
         history = self.record.history
         polled = self.record.polled
         is_send = history.is_f("send")
-        marks, first_sighting = np.unique(self._polled_marks(), return_index=True)
-        first_sighting = self.entries.informative[first_sighting]
+
+        # The arrays below have one item for each distinct mark that was polled.
+        marks, index_in_informative = np.unique(self._polled_marks(), return_index=True)
+        first_sighting = self.entries.informative[index_in_informative]
         send_row = self._find_first_sends(np.flatnonzero(is_send & history.may_take_effect), marks)
         failed_row = self._find_first_sends(
             np.flatnonzero(is_send & ~history.may_take_effect), marks
@@ -230,27 +384,32 @@ class Rules:
         entries = self.entries
         polls = self.polls
         offset = record.polled.offset
-        nonempty = np.flatnonzero(polls.count > 0)
-        first_offset = offset[polls.first_sighting[nonempty]]
+        nonempty_polls = np.flatnonzero(polls.count > 0)
+        first_offset = offset[polls.first_sighting[nonempty_polls]]
         polled_entries = entries.entry_by_poll_sighting
 
-        # A poll skipped something if its range of entries is longer than its result.
+        # A poll skipped something if its range of entries is longer than its result. These arrays
+        # are parallel to `nonempty_polls`, and `at` indexes them.
         start_offset = np.where(
-            polls.start_offset[nonempty] == UNKNOWN, first_offset, polls.start_offset[nonempty]
+            polls.start_offset[nonempty_polls] == UNKNOWN,
+            first_offset,
+            polls.start_offset[nonempty_polls],
         )
-        begin_entry = entries.count_before(polls.key[nonempty], start_offset)
-        end_entry = polled_entries[polls.first_sighting[nonempty] + polls.count[nonempty] - 1] + 1
-        for at in np.flatnonzero(end_entry - begin_entry > polls.count[nonempty]).tolist():
-            poll = int(nonempty[at])
+        begin_entry = entries.count_before(polls.key[nonempty_polls], start_offset)
+        last_sighting = polls.first_sighting[nonempty_polls] + polls.count[nonempty_polls] - 1
+        end_entry = polled_entries[last_sighting] + 1
+        for at in np.flatnonzero(end_entry - begin_entry > polls.count[nonempty_polls]).tolist():
+            poll = int(nonempty_polls[at])
             first = polls.first_sighting[poll]
-            returned = polled_entries[first : first + polls.count[poll]]
-            skipped = np.flatnonzero(~np.isin(np.arange(begin_entry[at], end_entry[at]), returned))
-            if not len(skipped):
+            returned_entries = polled_entries[first : first + polls.count[poll]]
+            required_entries = np.arange(begin_entry[at], end_entry[at])
+            skipped_entries = required_entries[~np.isin(required_entries, returned_entries)]
+            if not len(skipped_entries):
                 continue  # it went back, which is reported already
 
-            entry = int(begin_entry[at] + skipped[0])
+            entry = int(skipped_entries[0])
             row = int(polls.row[poll])
-            name = "int-poll-skip" if entry > returned[0] else "poll-skip"
+            name = "int-poll-skip" if entry > returned_entries[0] else "poll-skip"
             if self._is_skipped_entry_lost(entry, poll):
                 name = "lost-write"
             yield self._report_missing(name, entry, row)
@@ -363,72 +522,6 @@ class Rules:
             yield self._report_missing("lost-write", entry, int(poll_row_by_entry[later_entry]))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KnownEntries:
-    """All entries that any operation showed, sorted by log and offset."""
-
-    offsets: Integers
-    """The distinct offsets of all logs, sorted."""
-    code: Integers
-    """By entry, its log and the index of its offset as one number."""
-    entry_by_send: Integers
-    """The index of the entry that each of `Record.sent` shows."""
-    entry_by_poll_sighting: Integers
-    """The index of the entry that each of `Record.polled` shows."""
-    informative: Integers
-    """The sightings in `Record.polled` that first show an entry, or show it with another value."""
-    sighted_entry: Integers
-    """The entry of each sighting in `Record.sent` and `informative`."""
-    sighted_value: Integers
-    """The value of each of the same sightings."""
-    known_since: Integers
-    """By entry, when the first operation that showed it had ended."""
-    first_shown_row: Integers
-    """By entry, the row of the first operation that showed it."""
-    last_polled: Integers
-    """By entry, when the last poll that showed it had begun; -1 for none."""
-
-    @classmethod
-    def of(cls, record: Record) -> KnownEntries:
-        sent = record.sent
-        polled = record.polled
-        offsets, code, shown = _number_entries(record)
-        sent_entries = shown[: len(sent.row)]
-        polled_entries = shown[len(sent.row) :]
-        since, row = _find_first_operations(record, sent_entries, polled_entries, len(code))
-        informative = _find_informative_sightings(polled.value, polled_entries, len(code))
-
-        # Polls are in the order of their starts, so the last assignment to an entry is the latest.
-        last_polled = np.full(len(code), -1)
-        for part in _split_into_parts(len(polled_entries)):
-            last_polled[polled_entries[part]] = record.begin[polled.row[part]]
-        return cls(
-            offsets=offsets,
-            code=code,
-            entry_by_send=sent_entries,
-            entry_by_poll_sighting=polled_entries,
-            informative=informative,
-            sighted_entry=np.concatenate([sent_entries, polled_entries[informative]]),
-            sighted_value=np.concatenate([sent.value, polled.value[informative]]),
-            known_since=since,
-            first_shown_row=row,
-            last_polled=last_polled,
-        )
-
-    @property
-    def key(self) -> Integers:
-        """By entry, its log."""
-        return self.code // (len(self.offsets) + 1)
-
-    def count_before(self, key: Integers, offset: Integers) -> Integers:
-        """Return how many entries precede an offset of a log, including those of earlier logs."""
-        index = np.searchsorted(self.offsets, offset)  # of the first known offset at or after it
-        return np.searchsorted(self.code, key * (len(self.offsets) + 1) + index)
-
-    def get_offset(self, entry: int) -> int:
-        return int(self.offsets[self.code[entry] % (len(self.offsets) + 1)])
-
-
 def _number_entries(record: Record) -> tuple[Integers, Integers, Integers]:
     """Return `offsets` and `code` for `KnownEntries`, and the entry of each item in the record.
 
@@ -521,67 +614,3 @@ def _has_several(values: Integers, group: Integers) -> Booleans:
     has_several = np.zeros(len(sample), np.bool_)
     has_several[group[sample[group] != values]] = True
     return has_several[group]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Polls:
-    """Polls by log and consumer, in order.
-
-    A poll continues after the last entry of its consumer, or begins at the offset that it
-    requested. It must return every entry from there up to the last one in its result, because a log
-    only grows at its end.
-
-    first_sighting, count: the slice of `Record.polled` that it returned.
-    """
-
-    row: Integers
-    key: Integers
-    start_offset: Integers
-    """The offset from which on a poll had to return everything; `UNKNOWN` for a consumer's first
-    poll if it requested no offset."""
-    first_sighting: Integers
-    count: Integers
-    has_requested: Booleans
-    """Whether it requested an offset."""
-    is_last: Booleans
-    """Whether it is its consumer's last poll."""
-
-    @classmethod
-    def of(cls, record: Record) -> Polls:
-        row = record.poll_rows
-        consumers = Clients.of(record.history, record.malformed_polls).number
-        count = record.poll_sizes
-        first = np.cumsum(count) - count
-
-        order = order_by((row, consumers[row], record.key[row]))
-        row = row[order]
-        count = count[order]
-        first = first[order]
-        requested_offset = record.requested_offset[order]
-        is_requested = record.has_requested[order]
-        key = record.key[row]
-        consumer = consumers[row]
-
-        is_first_poll = _find_group_starts(key, consumer)
-        is_last_poll = np.append(is_first_poll, True)[1:]
-        has_entries = count > 0
-        last_offset = np.zeros(len(row), np.int64)
-        last_offset[has_entries] = record.polled.offset[(first + count - 1)[has_entries]]
-
-        # A poll leaves its consumer after its last entry, or where it began if it returned nothing.
-        # An empty poll without a request leaves it where the previous poll did.
-        offset_after = np.where(
-            has_entries, last_offset + 1, np.where(is_requested, requested_offset, UNKNOWN)
-        )
-        offset_after = _fill_forward(offset_after, has_entries | is_requested | is_first_poll)
-        offset_before = _shift_right(offset_after, fill=UNKNOWN)
-        offset_before[is_first_poll] = UNKNOWN
-        return cls(
-            row=row,
-            key=key,
-            start_offset=np.where(is_requested, requested_offset, offset_before),
-            first_sighting=first,
-            count=count,
-            has_requested=is_requested,
-            is_last=is_last_poll,
-        )
