@@ -41,9 +41,12 @@ class Counters(KeyedWorkload[CounterParameters]):
     name = "counter"
     vocabulary = COUNTER
     parameters = CounterParameters
+    # The checker is given by name, since it is slow to import. It gets the parameter `consistency`,
+    # which is also what `self.level` returns.
     checker = "splitbrain.checkers.data_types.counter:Counter"
     checker_parameters = ("consistency",)
     level_parameter = "consistency"
+    # The values that a hunt may try for each parameter.
     drawable_parameters = {
         "ops_per_key": (20, 1000),
         "concurrent_keys": (1, 5),
@@ -64,11 +67,14 @@ class Counters(KeyedWorkload[CounterParameters]):
                 return make_mixed(key_rng, number)
             return make_growing(key_rng, number)
 
+        # The keys are like "counter/7". `parameters.keys` says how many are in use at once, and
+        # after how many operations the workers move on.
         return key_by_key(load, rng, "counter", parameters.keys, make_counter_generator)
 
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
+        # At its end, a run retries the operations that have not worked again since the faults.
         # Operations on counters need no unique values, so the same one can simply be repeated.
         return [operation]
 

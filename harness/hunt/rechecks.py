@@ -1,4 +1,8 @@
-"""The first phase of `hunt --known`: are the findings of earlier hunts still there?"""
+"""The first phase of `hunt --known`: are the findings of earlier hunts still there?
+
+An earlier hunt has left a file for each finding, with a plan that showed it. `recheck` runs that
+plan again. This module gives it a share of the hunt's time, and counts its runs as the hunt's own.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +53,7 @@ def recheck_earlier(hunt: HuntState, earlier: EarlierFinding, waiting: int) -> R
     )
     hunt.say(f"{earlier.file.stem}: {result}")
     hunt.interrupted |= result.interrupted
+    # This is set if a run has left an attached service in a state that allows no further run.
     hunt.unfit_service = result.unfit_service
 
     runs = result.tally.runs
@@ -56,6 +61,8 @@ def recheck_earlier(hunt: HuntState, earlier: EarlierFinding, waiting: int) -> R
     # which shows the earlier finding again (None if no run did), and those with other failures.
     hunt.counts[Status.VALID] += max(0, runs - result.tally.failed - len(result.other_failures))
     for path in filter(None, (result.path, *result.other_failures)):
+        # An incident is a group of anomalies that seem to have one cause. The hunt assigns each to
+        # a finding. `result.shown` is the symptom with which the earlier finding came back.
         for incident, finding in hunt.add_stored_run(path, earlier.plan):
             if path == result.path and result.shown in incident.symptoms:
                 _mark_as_earlier(finding, earlier, path, incident)
@@ -70,6 +77,7 @@ def _mark_as_earlier(
     """Record that a finding is an earlier one. If that was shrunk, it need not be shrunk again."""
     finding.is_from_earlier_hunt = True
     finding.file = earlier.file
+    # A name from release 0.6 or earlier is kept, since scripts and dashboards know it.
     finding.has_former_name |= earlier.has_former_name
     if earlier.needs is not None:
         finding.why_not_shrunk = None

@@ -96,7 +96,7 @@ class TrialResult:
     """How the user's own code failed, if it did."""
     # Only hunts need the rest, which takes time to compute.
     findings: Mapping[Failure, str] = field(default_factory=dict)
-    """The known finding that explains a failure, for those that have one."""
+    """The name of the known finding that explains a failure, for those that have one."""
     incidents: tuple[Incident, ...] = ()
     unsettled: str | None = None
     """Why the system settled late or not at all."""
@@ -148,12 +148,18 @@ class TrialResult:
 def try_plan(
     plan: Plan, store: Path, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()
 ) -> TrialResult:
-    """Execute a plan. Simulated runs are not stored, since they can be reproduced."""
+    """Execute a plan. Simulated runs are not stored, since they can be reproduced.
+
+    goals: conditions on traces or logs. The result's `coverage` says which the run has reached.
+    accepted: the findings that no longer fail the hunt.
+    """
     try:
         if catalog.cluster_kind(plan.cluster).is_simulated:
             result = simulate(plan)
         else:
             prepared = prepare_for_hosts(plan) if plan.scenarios else prepare(plan)
+            # Setting hosts up can take longer than a run, so use those of the previous run, if
+            # they were kept. `shares_daemons` also allows reusing its daemons, where that is safe.
             prepared, hosts = move_to_kept_hosts(prepared, shares_daemons=True)
             result = execute(
                 plan, store=store, monitor=NullMonitor(), prepared=prepared, hosts=hosts
@@ -191,13 +197,13 @@ def make_trial_call(
     patience_s: limits the wait for a system that does not settle; None for the usual wait.
     """
     keeps_hosts = catalog.cluster_kind(plan.cluster).keeps_hosts
-    act: Callable[..., RunResult] = execute
+    execute_plan: Callable[..., RunResult] = execute
     if keeps_hosts:
-        act = partial(_execute_on_kept_hosts, patience_s=patience_s)
+        execute_plan = partial(_execute_on_kept_hosts, patience_s=patience_s)
     elif catalog.cluster_kind(plan.cluster).is_virtual:
-        act = partial(_execute_on_machines, patience_s=patience_s)
+        execute_plan = partial(_execute_on_machines, patience_s=patience_s)
     summarize = partial(_summarize_for_hunt, plan, goals=goals, accepted=accepted)
-    return Call(act, plan, store, summarize, keeps_hosts)
+    return Call(execute_plan, plan, store, summarize, keeps_hosts)
 
 
 def _execute_on_machines(
@@ -220,6 +226,7 @@ def _execute_on_kept_hosts(
     )
     placed = replace(prepared, experiment=experiment)
     result = execute(experiment.plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
+    # If this run has traced where the daemons keep their data, later runs need not.
     hosts.note_data_dirs(plan, result.evidence)
     return result
 
@@ -276,6 +283,7 @@ def _summarize_for_hunt(
         incidents=split_into_incidents(result, accepted),
         unfit_service=detect_unfit_service(result),
         unsettled=settling_warning(result.evidence),
+        # `learned` are the goals that checkers have named, in addition to `goals`.
         coverage=replace(_load_coverage(result, goals), learned=goals_in(result.verdicts)),
         code=None if cluster_kind.is_simulated else read_coverage(result.path),
         log_forms=LogForms() if cluster_kind.is_simulated else log_forms(result.evidence),

@@ -10,6 +10,8 @@ most important first. There are three layouts:
 The *opening* has a survey if one is due (each node goes down in turn, to learn whether one leads),
 the user's own scenarios, and the most promising kinds of fault that are *new* to the hunt. The most
 *urgent* situation has the fewest tries for its *weight*, which is its wanted share of scenarios.
+Background faults are mild ones that last for the whole load. The *ending* follows the time limit:
+in some runs, each node is taken away in turn, or all crash so that final reads show their disks.
 
 To *write* a scenario is to generate its steps. The `Drafter` does that, and counts it as a try.
 """
@@ -47,8 +49,13 @@ class ChosenScenarios(NamedTuple):
 
 
 def choose_scenarios(run: RunContext, earlier_tries: Tries, count: int) -> ChosenScenarios:
-    """Return about `count` scenarios, plus those that open and end the run."""
+    """Return about `count` scenarios, plus those that open and end the run.
+
+    The layout depends on `run.profile`, which says what the clients of this run do, and which
+    faults go with that.
+    """
     drafter = Drafter(run, earlier_tries)
+    # Each of these groups is `Weighted`: it maps situations to their weights.
     races, without_races = _split(weigh_for_run(run), lambda situation: situation.pauses_thread)
     chains, ordinary = _split_off_state(without_races, State.CHAIN)
 
@@ -85,9 +92,11 @@ def _write_ordinary_run(
     opening, other_new_kinds = _write_opening(run, drafter, weighted)
     first_tries = _write_first_tries(run, drafter, other_new_kinds, weighted)
     if run.damages_files:
+        # The run corrupts files, so it keeps only what a system can bear then, weighted equally.
         weighted = dict.fromkeys(_select_after_damage([*weighted]), 1.0)
 
-    # These two states take most of a run, so only a profile that is meant for them gets one.
+    # A node that is far behind has missed thousands of writes, and an idle one has had no client
+    # for long. Either takes most of a run, so only a profile that is meant for it gets one.
     far_behind, weighted = _split_off_state(weighted, State.FAR_BEHIND)
     idle, weighted = _split_off_state(weighted, State.IDLE)
     if run.profile.leaves_follower_far_behind:
@@ -135,6 +144,7 @@ def _choose_user_situations(run: RunContext, tries: Tries) -> list[Situation]:
 def _write_first_tries(
     run: RunContext, drafter: Drafter, kinds: Sequence[FaultKind], situations: Collection[Situation]
 ) -> list[Scenario]:
+    """Write one scenario for each of these kinds of fault, which are new to the hunt."""
     return [drafter.write(choose_first_situation(run, kind, situations), kind) for kind in kinds]
 
 
@@ -164,7 +174,7 @@ def _select_after_damage(situations: Sequence[Situation]) -> Sequence[Situation]
     tolerated = [
         situation
         for situation in situations
-        if situation.state is State.SERVING
+        if situation.state is State.SERVING  # the fault comes alone
         and situation.who != ALL
         and situation.effect != CORRUPTION
     ]

@@ -4,6 +4,10 @@ An attempt is one run that tries to reproduce a finding. It has one of three out
 finding, it does not, or it is not counted. A run is not counted if it was no fair test, for example
 because a fault was missed or the checker reached no verdict.
 
+A finding is recognised by its `Symptom`: a checker, the name of an anomaly, and perhaps a
+*signature*, such as the message and innermost frames of a crash. One bug can cause anomalies of
+several names, so a *similar* symptom counts too.
+
 `attempt_of` classifies a finished run. `Attempts` starts runs and collects their outcomes, for both
 `fault_search.py` and `recheck.py`.
 """
@@ -83,6 +87,7 @@ class Attempt:
     """How much longer the whole run took than the time limit of its load."""
     interrupted: bool = False
     log_forms: LogForms = field(default_factory=LogForms)
+    """The kinds of line that the daemons logged."""
     unfit_service: UnfitService | None = None
     """Set if the run used `--attach`, and left the service unfit for further runs."""
 
@@ -115,16 +120,19 @@ def attempt_of(symptom: Symptom, run: RunResult, triggers: Sequence[Trigger] = (
             unfit_service=detect_unfit_service(run),
         )
     assert run.plan is not None
-    symptom = _as_named_in(run, symptom)
+    symptom = _update_signature(run, symptom)
 
     # An incident is a group of the run's anomalies that seem to have one cause. Each incident
-    # either matches the finding, perhaps with a related symptom, or belongs to another finding.
+    # either has a symptom by which the finding recurs, considering the triggers too, or gets None
+    # because it belongs to another finding.
     incidents = split_into_incidents(run)
     matches = [
         (incident, find_recurring_symptom(symptom, triggers, incident)) for incident in incidents
     ]
-    similar = similar_symptoms(symptom, [matched for _, matched in matches if matched is not None])
-    shown = similar[0] if similar else None
+    recurring = [matched for _, matched in matches if matched is not None]
+    # These are all similar already. The call puts those with the same checker and anomaly first.
+    closest_first = similar_symptoms(symptom, recurring)
+    shown = closest_first[0] if closest_first else None
     other_incidents = tuple(incident for incident, matched in matches if matched is None)
 
     why_not_counted = _explain_unfair_run(run.plan, run, symptom, shows_finding=shown is not None)
@@ -146,11 +154,15 @@ def _explain_unfair_run(
     plan: Plan, run: RunResult, symptom: Symptom, *, shows_finding: bool
 ) -> str | None:
     """Return why a run is not counted; None if it counts."""
-    if missed_fault := _missed_fault(plan, run):
+    if missed_fault := _describe_missed_fault(plan, run):
         return missed_fault
     if shows_finding:
         return None  # the remaining reasons only cast doubt on a pass
-    return _missed_situation(plan, run) or _find_failed_step(run) or _missing_verdict(symptom, run)
+    return (
+        _describe_missed_situation(plan, run)
+        or _find_failed_step(run)
+        or _describe_missing_verdict(symptom, run)
+    )
 
 
 def _measure_duration_s(run: RunResult) -> float:
@@ -158,14 +170,14 @@ def _measure_duration_s(run: RunResult) -> float:
     return (times_ns[-1] - times_ns[0]) / 1e9 if times_ns else 0.0
 
 
-def _as_named_in(run: RunResult, symptom: Symptom) -> Symptom:
+def _update_signature(run: RunResult, symptom: Symptom) -> Symptom:
     """Return the symptom with the signature that this run's matching anomaly has.
 
     The symptom may have been stored by an earlier release, which computed signatures differently.
     """
     for _, anomaly in found_anomalies(run.verdicts):
-        if symptom.signature in list_signatures(anomaly):
-            return Symptom(*symptom.failure, anomaly.signature)
+        if symptom.signature in list_signatures(anomaly):  # these include the former ones
+            return Symptom(symptom.checker, symptom.anomaly, anomaly.signature)
     return symptom
 
 
@@ -174,6 +186,8 @@ def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:
     if (anomaly := _first_anomaly(run, symptom)) is None:
         return ()
     faults = fault_lives(run.evidence.faults)
+    # Keep only the part of the proof that points to the cause. The whole proof may end with a final
+    # read, which would make every fault before that read a suspect.
     narrowed = Account(run.evidence, faults).narrowed(anomaly)
     return [suspect.fault.id for suspect in suspects_of(narrowed, faults)]
 
@@ -215,7 +229,7 @@ def faults_of(run: RunResult) -> tuple[NeededFault, ...]:
     )
 
 
-def _missed_fault(plan: Plan, run: RunResult) -> str | None:
+def _describe_missed_fault(plan: Plan, run: RunResult) -> str | None:
     """Return a sentence about a required fault that never took hold; None if all did.
 
     A fault that the plan repeats in several rounds needs to take hold in only one of them.
@@ -244,15 +258,15 @@ def _list_required_faults(plan: Plan, run: RunResult) -> list[str]:
         # "in-turn" scenarios are played only while there is time, and a hunt plans more than fit.
         if scenario.when != "in-turn":
             fault_ids += [step.id for step in scenario.injects]
-        optional_ids |= _may_miss(scenario)
+        optional_ids |= _find_optional_faults(scenario)
     return [fault_id for fault_id in fault_ids if fault_id not in optional_ids]
 
 
-def _may_miss(scenario: Scenario) -> set[str]:
+def _find_optional_faults(scenario: Scenario) -> set[str]:
     """Return the ids of the scenario's faults that may be missed in a run that still counts.
 
-    In a burst of many faults, some always find no node to hit. So in a long scenario only the
-    faults that it explicitly waits for are required.
+    In a burst of many faults, some always find no node to hit. So a scenario with more faults
+    than one situation can have (`MOST_COMPANIONS`) requires only those that it waits for.
     """
     if len(scenario.injects) <= MOST_COMPANIONS:
         return set()
@@ -260,11 +274,12 @@ def _may_miss(scenario: Scenario) -> set[str]:
     return {step.id for step in scenario.injects} - awaited
 
 
-def _missed_situation(plan: Plan, run: RunResult) -> str | None:
+def _describe_missed_situation(plan: Plan, run: RunResult) -> str | None:
     """Return a sentence about a situation that scenarios aimed at but never reached, or None."""
-    took_hold = Played.of(run.evidence.facts).took_hold
-    reached = {plan.scenarios[index].situation for index in took_hold if took_hold[index]}
-    missed = {plan.scenarios[index].situation for index in took_hold} - reached
+    # This has a flag for each scenario that began, by its index in the plan.
+    came_about = Played.of(run.evidence.facts).took_hold
+    reached = {plan.scenarios[index].situation for index in came_about if came_about[index]}
+    missed = {plan.scenarios[index].situation for index in came_about} - reached
     return f"the situation {min(missed)!r} did not come about" if missed else None
 
 
@@ -273,7 +288,7 @@ def _find_failed_step(run: RunResult) -> str | None:
     return None if transcript is None else transcript.problem
 
 
-def _missing_verdict(symptom: Symptom, run: RunResult) -> str | None:
+def _describe_missing_verdict(symptom: Symptom, run: RunResult) -> str | None:
     """Return why the verdicts of a run cannot rule the finding out; None if they can."""
     target_verdict = run.verdicts.get(symptom.checker)
     if target_verdict is None:
@@ -296,6 +311,7 @@ class _AbandonedWhenLate(Control):
     """Ends a stopped run without collecting its logs, since it will not count."""
 
     def look(self) -> None:
+        """Check the deadline. `execute` calls this hook while the run goes on."""
         if time_is_up():
             self.abandon()
 
@@ -310,6 +326,8 @@ def _execute(plan: Plan, *, store: Path, monitor: Monitor) -> RunResult:
     recipes = list(prepared.recipes)
     for index, checker in enumerate(checkers):
         if isinstance(checker, Stats):
+            # `floor_during` is that minimum. The recipe is changed too, since it is stored for
+            # later checks of the run.
             checkers[index] = stats = replace(unwrapped(checker), floor_during=0)
             recipes[index] = {"name": stats.name, "parameters": dict(stats.parameters())}
     prepared = replace(prepared, checkers=tuple(checkers), recipes=tuple(recipes))

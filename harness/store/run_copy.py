@@ -24,7 +24,10 @@ def keep_summary(path: Path) -> None:
     # Delete the journal first, so that a half-deleted directory is not taken for a run.
     for entry in sorted(path.iterdir(), key=lambda entry: entry.name != "journal"):
         if entry.name not in SUMMARY:
-            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+            if entry.is_dir():
+                shutil.rmtree(entry)
+            else:
+                entry.unlink()
 
 
 def link_run(run: Path, store: Path) -> Path:
@@ -37,6 +40,7 @@ def link_run(run: Path, store: Path) -> Path:
         return target
 
     shutil.copytree(run, target, symlinks=True, copy_function=_link_or_copy)
+    # The run's HTML page shows a replay command, which still has the old path.
     correct_page_command(target)
     if is_sealed(run):
         # A seal proves that this user made the run at this path, so the copy needs a new one.
@@ -95,7 +99,7 @@ class RunCopy:
 
     @classmethod
     def of(cls, path: Path) -> RunCopy:
-        """Read a run directory that this program wrote."""
+        """Read a run directory that this program wrote, except for its seal (see `link_run`)."""
         files = {}
         modes = {}
         for entry in sorted(path.rglob("*")):
@@ -119,11 +123,13 @@ class RunCopy:
             for name, mode in self.modes.items():
                 if name not in self.files:
                     (run.path / name).mkdir(mode=mode)
+
         for name, content in self.files.items():
             with run.writing(name) as file:
                 with suppress(PermissionError):  # the file system has no permissions
                     os.fchmod(file.fileno(), self.modes[name] & allowed)
                 content.write_to(file)
+
         correct_page_command(run.path)
         seal(run.path)
         run.begin()  # points the store's `latest` at this run

@@ -1,6 +1,9 @@
 """Reports what this machine lacks for embedded hosts, with one command that fixes each item.
 
 It changes nothing: mounts and rules are tried in namespaces that end with the attempt.
+
+Hosts need root. An ordinary user becomes root of a *user namespace* instead. That namespace has
+further users only if /etc/subuid and /etc/subgid grant the user ranges of *subordinate ids*.
 """
 
 from __future__ import annotations
@@ -53,8 +56,39 @@ _KERNEL_FILES = "set -e; mount -t proc proc {tmp}; mount -t sysfs sysfs {tmp}"
 _BRIDGE = "ip link add br0 type bridge && ip link add a0 type veth peer name b0"
 _NFT = "nft add table inet splitbrain"
 
+_SYSCTL = Path("/proc/sys")
+_REQUIREMENT = "root, or user namespaces for ordinary users"
+_AS_ROOT = "run it as root, or with sudo"
+_CONTAINER_ADVICE = (
+    "start the container with --privileged, or --security-opt seccomp=unconfined "
+    "--security-opt apparmor=unconfined --security-opt systempaths=unconfined"
+)
+_NO_LINUX_ADVICE = "use a Linux virtual machine, or --cluster vagrant"
+
 Missing = tuple[str, str]
 """What is missing, and the command that fixes it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signs:
+    """Observations that may explain why this machine refuses user namespaces.
+
+    max_user_namespaces, unprivileged_clone, apparmor_restricts: sysctls, None if they do not exist.
+    """
+
+    system: str
+    """As Python names it ("linux")."""
+    release: str
+    """The kernel's release."""
+    max_user_namespaces: int | None
+    unprivileged_clone: int | None
+    apparmor_restricts: int | None
+    container: str | None
+    """The kind of container that this is, or None."""
+    chrooted: bool
+    """Whether / is not a mount point."""
+    works: bool
+    """Whether an attempt to become root of a user namespace succeeded."""
 
 
 def preflight() -> list[Missing]:
@@ -87,6 +121,7 @@ def _find_missing_required() -> list[Missing]:
         missing.append(("the program /usr/bin/python3", "apt-get install python3-minimal"))
     if not (_SHARED_MEMORY.is_dir() and os.path.ismount(_SHARED_MEMORY)):
         missing.append((f"memory at {_SHARED_MEMORY}", f"mount -t tmpfs tmpfs {_SHARED_MEMORY}"))
+    # Probing the kernel needs the rights and programs above.
     return missing or _refused_by_kernel()
 
 
@@ -200,38 +235,6 @@ def _works(script: str, *namespaces: str) -> bool:
     return done is not None and done.returncode == 0
 
 
-_SYSCTL = Path("/proc/sys")
-_REQUIREMENT = "root, or user namespaces for ordinary users"
-_AS_ROOT = "run it as root, or with sudo"
-_CONTAINER_ADVICE = (
-    "start the container with --privileged, or --security-opt seccomp=unconfined "
-    "--security-opt apparmor=unconfined --security-opt systempaths=unconfined"
-)
-_NO_LINUX_ADVICE = "use a Linux virtual machine, or --cluster vagrant"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Signs:
-    """Observations that may explain why this machine refuses user namespaces.
-
-    max_user_namespaces, unprivileged_clone, apparmor_restricts: sysctls, None if they do not exist.
-    """
-
-    system: str
-    """As Python names it ("linux")."""
-    release: str
-    """The kernel's release."""
-    max_user_namespaces: int | None
-    unprivileged_clone: int | None
-    apparmor_restricts: int | None
-    container: str | None
-    """The kind of container that this is, or None."""
-    chrooted: bool
-    """Whether / is not a mount point."""
-    works: bool
-    """Whether an attempt to become root of a user namespace succeeded."""
-
-
 def signs() -> Signs:
     """Return the signs of this machine."""
     return Signs(
@@ -246,7 +249,7 @@ def signs() -> Signs:
     )
 
 
-def no_linux(seen_system: str, release: str) -> tuple[str, str] | None:
+def no_linux(seen_system: str, release: str) -> Missing | None:
     """Return what is missing on systems without any namespaces; None on others."""
     if seen_system == "darwin":
         return "Linux: macOS has no namespaces", _NO_LINUX_ADVICE
@@ -257,7 +260,7 @@ def no_linux(seen_system: str, release: str) -> tuple[str, str] | None:
     return None
 
 
-def refusal(seen: Signs) -> tuple[str, str] | None:
+def refusal(seen: Signs) -> Missing | None:
     """Return why an ordinary user cannot have hosts, and a fix; None if they can.
 
     The fix is for users who may become root; for others, an administrator has to run it.

@@ -44,18 +44,23 @@ class RunState:
         control: Control,
     ) -> None:
         self.experiment = experiment
-        """Phases may replace the experiment, but the cluster and the system stay the same."""
+        """The plan, and the objects built from it. Phases may replace the experiment, but the
+        cluster and the system stay the same."""
         self.cluster = experiment.cluster
         self.system = experiment.system
         self.directory = directory
         self.monitor = monitor
+        """Shows progress and messages to the user."""
         self.control = control
+        """Lets another thread stop the run."""
         self.timing = make_timing(experiment)
+        """The clock and the ways to wait, in real or virtual time."""
 
         self.journal: Journal = directory.create_journal()
-        if isinstance(monitor, RecordMonitor):
+        if isinstance(monitor, RecordMonitor):  # `--debug` shows each record
             self.journal = ShownJournal(self.journal, monitor)
         self.records = RunJournal(self.journal, self.timing, control)
+        """Writes the controller's own records, such as phases and notes, to the journal."""
         self.failures = RunFailures(
             self.records, monitor, control, has_load_begun=lambda: self.scheduler is not None
         )
@@ -103,7 +108,12 @@ class RunState:
         reason: str | None = None,
         expected: Value = None,
     ) -> None:
-        """Show and journal the start of a phase. `Phase` explains the last three arguments."""
+        """Show and journal the start of a phase.
+
+        settled: whether the system had settled, if that was checked.
+        reason: why it settled late or not at all. For the phase "done", why the run ended early.
+        expected: for the phase "setup", the evidence that the run must leave.
+        """
         DEBUG_CLOCK.wait_for_debugger()
         self.progress.enter_phase(name, limit_s)
         logger.info("phase %s", name)
@@ -156,6 +166,7 @@ class RunState:
         return self.daemon_watch is not None and bool(self.daemon_watch.list_staying_down())
 
     def make_settler(self) -> Settler:
+        """Return an object that waits until the system reports that it has settled."""
         return Settler(
             experiment=self.experiment,
             system=self.system,

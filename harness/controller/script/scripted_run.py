@@ -1,4 +1,8 @@
-"""Connects the player of a script to its run, before and after the load."""
+"""Connects a run to the test that directs it, before and after the load.
+
+Within `splitbrain.start`, a test sends steps such as faults and waits. A `ScriptPlayer` performs
+them during the load, and records them as a script, with which the run can be replayed.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +21,20 @@ from splitbrain.core.value import Value
 def make_script_player(
     run: RunState, scenario_player: ScenarioPlayer, threads: ThreadWatch
 ) -> ScriptPlayer:
-    """Return the player for a run whose plan has a script."""
+    """Return the player for a run whose plan has a script.
+
+    scenario_player: tells the scheduler which fault to inject or heal next.
+    threads: records where the nemesis `thread-pause` stops the system's threads.
+    """
     assert run.workers is not None
+    # A system need not implement `primaries`, its query for the leaders. If it does, the wrapper
+    # keeps the player from waiting long for a paused node.
     ask_leaders = None
     if (primaries := implemented(run.system.primaries)) is not None:
         ask_leaders = run.timing.wrap_leader_query(partial(primaries, run.cluster.topology))
 
     def watch_threads(nemesis: Nemesis) -> None:
+        """Start recording pauses if the test uses an unplanned nemesis that pauses threads."""
         threads.begin([nemesis], run.system.code_packages)
 
     return ScriptPlayer(

@@ -49,6 +49,7 @@ _SAMPLE = 200
 cell does not fit, so a sample rules out the wrong form more cheaply."""
 
 _TIME_COLUMNS = {name + unit: (name, unit) for name in TIMES for unit in NS_PER_UNIT}
+"""Splits the name of a time: "start_ms" gives ("start", "_ms"), and "end" gives ("end", "")."""
 
 _ITEM = r"(0|-?[1-9]\d{0,17}|null)"
 _PLAIN_JSON = rf"^({_ITEM}|\[{_ITEM}(, ?{_ITEM})*\])$"
@@ -121,11 +122,17 @@ def _skip_lines(text: bytes, count: int) -> bytes:
 
 
 def _convert_values(texts: pa.Array, name: str, table: TableColumns) -> Column:
-    """Return a column as codes if it is one of `CODED_COLUMNS`; else as integers or objects."""
+    """Return a column that does not hold times.
+
+    `CODED_COLUMNS`, such as "f" and "node", have few distinct values, and are kept as indexes into
+    a list of those. Other columns become integers if possible, or else objects.
+    """
     require_regular(name != "process" or not texts.null_count)
     if name not in CODED_COLUMNS and (column := _parse_integers(texts)) is not None:
         return column
 
+    # Parse each distinct text once. The cells a, b, (empty), a give the values [a, b, None] and the
+    # indexes [0, 1, 2, 0], with which `take` restores the whole column.
     encoded = texts.dictionary_encode()
     distinct_values = _parse_distinct_texts(encoded.dictionary, table)
     values_and_null = [*distinct_values, None]
@@ -146,6 +153,7 @@ def _parse_distinct_texts(texts: pa.Array, table: TableColumns) -> list[Any]:
     is_plain = _match(texts, _PLAIN_JSON)
     plain_values = msgspec.json.decode(f"[{','.join(items[is_plain])}]")
     other_values = _parse_cells(items[~is_plain].tolist())
+    # Give up at a number that a spreadsheet may have rounded, such as 1.23E+15.
     require_regular(not any(map(cells.is_rounded, other_values)))
     table.may_be_nested |= not {list, dict}.isdisjoint(map(type, other_values))
 
@@ -234,6 +242,7 @@ def _parse_decimals(texts: pa.Array, unit: str) -> IntegerColumn | None:
 
 
 def _match(texts: pa.Array, pattern: str) -> Booleans:
+    """Return a NumPy mask of the cells that match and are not empty."""
     return flags(pc.match_substring_regex(texts, pattern)) & present_in(texts)
 
 
@@ -244,4 +253,5 @@ def _all_match(texts: pa.Array, pattern: str) -> bool:
 
 
 def _to_column(array: pa.Array) -> IntegerColumn:
+    """Convert from Arrow to NumPy: the integers, and a mask of the cells that are not empty."""
     return IntegerColumn(numbers(array).astype(np.int64), present_in(array))

@@ -1,4 +1,9 @@
-"""A hunt's files for CI systems. They list findings, which hundreds of runs would bury."""
+"""Writes the result of a hunt for CI systems, as Markdown and as JUnit XML.
+
+Both files list findings instead of runs, since hundreds of runs would bury the few findings.
+`entry_of` supplies the text about a finding: a title, lines that describe it, titled sections of
+evidence, and the command that repeats it.
+"""
 
 from __future__ import annotations
 
@@ -31,18 +36,18 @@ def write_ci_files(
 ) -> None:
     """Write the files that are not None. Raises: StoreError when one cannot be written."""
     if markdown is not None:
-        write_text(markdown, "\n\n".join(_paragraphs(summary, system)) + "\n")
+        write_text(markdown, "\n\n".join(_format_paragraphs(summary, system)) + "\n")
     if junit is not None:
-        write_text(junit, _xml(summary, system))
+        write_text(junit, _format_junit(summary, system))
 
 
-def _status(summary: HuntSummary) -> Status:
+def _get_status(summary: HuntSummary) -> Status:
     if summary.exit_code == VALID:
         return Status.VALID
     return Status.INVALID if summary.exit_code == INVALID else Status.UNKNOWN
 
 
-def _about(summary: HuntSummary) -> Sequence[str]:
+def _describe_hunt(summary: HuntSummary) -> Sequence[str]:
     """Return the lines about the hunt as a whole."""
     runs = f"{count_text(summary.runs, 'run')} in {clock_text(summary.elapsed_s)}"
     lines = [f"unknown: {doubt}" for doubt in summary.doubts]
@@ -54,48 +59,57 @@ def _about(summary: HuntSummary) -> Sequence[str]:
         f"unknown in {len(group.seeds):,}: {group.reason}" for group in summary.unknown_reasons[:3]
     ]
     lines += summary_rule_lines(summary.rules, summary.hunt_rules)
+    # The design is what the hunt assumed about the system, such as that it elects a leader.
     return [*lines, *design_lines(summary), *coverage_lines(summary)]
 
 
-def _paragraphs(summary: HuntSummary, system: str) -> Iterator[str]:
+def _format_paragraphs(summary: HuntSummary, system: str) -> Iterator[str]:
+    """Yield the Markdown: a heading, a section for each finding, and one on what was tested."""
     heading = f"splitbrain hunt of {summary.system or system}: {findings_text(summary)}"
-    yield f"### {SIGNS[_status(summary)]} {_markdown(heading)}"
+    yield f"### {SIGNS[_get_status(summary)]} {_to_markdown(heading)}"
     for finding in summary.failures:
         entry = entry_of(finding, summary.runs)
         sign = f"{SIGNS[Status.INVALID]} " if finding.accepted is None else ""
-        yield f"#### {sign}{_markdown(entry.title)}"
-        yield "\n".join(f"- {_markdown(line)}" for line in entry.lines)
+        yield f"#### {sign}{_to_markdown(entry.title)}"
+        yield "\n".join(f"- {_to_markdown(line)}" for line in entry.lines)
         for title, lines in entry.sections:
             yield f"{title.capitalize()}:"
-            yield "\n".join(f"    {_plain(line)}" for line in lines)
+            yield "\n".join(f"    {_to_safe_text(line)}" for line in lines)
         if entry.command:
             yield as_code(entry.command)
     yield "#### Tested"
-    yield "\n".join(f"- {_markdown(line)}" for line in _about(summary))
+    yield "\n".join(f"- {_to_markdown(line)}" for line in _describe_hunt(summary))
 
 
-def _markdown(text: str) -> str:
-    return escape_markdown(_plain(text))
+def _to_markdown(text: str) -> str:
+    return escape_markdown(_to_safe_text(text))
 
 
-def _plain(text: str) -> str:
+def _to_safe_text(text: str) -> str:
+    """Escape and shorten a text, which may come from the user's system."""
     return UNICODE.text(text, TEXT_LIMIT)
 
 
-def _xml(summary: HuntSummary, system: str) -> str:
+def _format_junit(summary: HuntSummary, system: str) -> str:
     """Return a JUnit suite with one case for the hunt itself, and one for each finding.
 
-    A checker's finding is a failure, any other is an error, and an accepted one is skipped.
+    A checker's finding is a failure, and an accepted one is skipped. A finding without a checker
+    means that the harness itself failed, and is an error.
     """
     suite = ET.Element("testsuite", name="splitbrain", time=f"{summary.elapsed_s:.1f}")
 
     def add_case(name: str, tag: str, lines: Sequence[str]) -> None:
-        case = ET.SubElement(suite, "testcase", classname=_plain(system), name=_plain(name))
-        message = {} if tag == "system-out" else {"message": _plain(lines[0])}
-        ET.SubElement(case, tag, message).text = "\n".join(map(_plain, lines))
+        """Add a case whose outcome is `tag`. With "system-out" it passes, and only has output."""
+        case = ET.SubElement(
+            suite, "testcase", classname=_to_safe_text(system), name=_to_safe_text(name)
+        )
+        message = {} if tag == "system-out" else {"message": _to_safe_text(lines[0])}
+        ET.SubElement(case, tag, message).text = "\n".join(map(_to_safe_text, lines))
 
     add_case(
-        "hunt", "error" if _status(summary) is Status.UNKNOWN else "system-out", _about(summary)
+        "hunt",
+        "error" if _get_status(summary) is Status.UNKNOWN else "system-out",
+        _describe_hunt(summary),
     )
     for finding in summary.failures:
         entry = entry_of(finding, summary.runs)
@@ -103,6 +117,7 @@ def _xml(summary: HuntSummary, system: str) -> str:
         evidence = (line for title, lines in entry.sections for line in (f"{title}:", *lines))
         lines = [*entry.lines, *evidence, entry.title, entry.command or ""]
         add_case(finding.name, tag if finding.accepted is None else "skipped", lines)
+
     suite.set("tests", str(len(suite)))
     for attribute, tag in (("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(attribute, str(len(suite.findall(f"testcase/{tag}"))))

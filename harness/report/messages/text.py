@@ -1,4 +1,13 @@
-"""Draws a message diagram as text: a lane for each node and client, time downwards."""
+"""Draws a message diagram as text: a lane for each node and client, time downwards.
+
+A *scene* is a time window of a run, with the messages, operations and faults to draw. Each row has
+a time in milliseconds, the lanes, and a text. Here n2 receives a message that took 0.40 ms:
+
+               n1    n2    n3
+        12.50  |---->|     |     vote 0.40 ms
+
+`Glyphs` has the characters that the terminal can show. Its `text` escapes and cuts a text.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +43,9 @@ TIME_CELLS = 11
 LEAST_LANE = 4
 LEAST_NAME = 5
 MOST_LANE = 16
+"""The greatest width of a lane. `_Drawing` explains the least."""
 EVENT_LINES = 4
+"""The most lines for the injection or healing of a fault."""
 _VERB_CELLS = 7
 """The room for "begins " before an operation."""
 NS_PER_MS = 1_000_000
@@ -66,7 +77,11 @@ def message_lines(scene: MessageScene, width: int, glyphs: Glyphs) -> list[str]:
     """
     drawing = _Drawing(scene, width, glyphs)
     rows = sorted(drawing.rows(), key=lambda row: (row.time_ns, row.rank))
-    lines = [*scene.title_lines(glyphs, width), *drawing.active(), drawing.head()]
+    lines = [
+        *scene.title_lines(glyphs, width),
+        *drawing.describe_active_faults(),
+        drawing.format_header(),
+    ]
     lines += [row.line for row in rows] + scene.left_out_lines(glyphs, width)
     return [line.rstrip()[:width] for line in lines]
 
@@ -91,11 +106,11 @@ class _Drawing:
         self._text_cells = max(10, width - TIME_CELLS - self._lane_cells * count - 1)
         self._bar = "|" if glyphs.ascii_only else "│"
 
-    def head(self) -> str:
+    def format_header(self) -> str:
         names = [self._glyphs.text(name, self._lane_cells - 1) for name in self._scene.lanes]
         return " " * TIME_CELLS + "".join(name.ljust(self._lane_cells) for name in names)
 
-    def active(self) -> Iterator[str]:
+    def describe_active_faults(self) -> Iterator[str]:
         """Yield the faults that had begun before the window."""
         for fault in self._scene.faults:
             if not self._scene.begins_in(fault):
@@ -126,8 +141,8 @@ class _Drawing:
         # An event is the injection or the healing of a fault.
         for event in scene.events:
             text = event.text
-            if event.latest_ns > event.earliest_ns:
-                text += f" (by {self._time(event.latest_ns).strip()})"
+            if event.latest_ns > event.earliest_ns:  # its time is known only as a range
+                text += f" (by {self._format_time(event.latest_ns).strip()})"
             signs = dict.fromkeys(event.fault.nodes if event.fault else (), self._glyphs.shade)
             lines = self._glyphs.lines(text, self._text_cells, EVENT_LINES)
             yield from self._draw(event.time_ns, _Rank.FAULT, signs, lines)
@@ -137,11 +152,11 @@ class _Drawing:
     ) -> Iterator[_Row]:
         """Yield a row for each line. The first has the time, and a sign on each lane in `signs`."""
         first, *rest = lines
-        yield _Row(time_ns, rank, self._time(time_ns) + self._lanes(signs, first))
+        yield _Row(time_ns, rank, self._format_time(time_ns) + self._format_lanes(signs, first))
         for line in rest:
-            yield _Row(time_ns, rank, " " * TIME_CELLS + self._lanes({}, line))
+            yield _Row(time_ns, rank, " " * TIME_CELLS + self._format_lanes({}, line))
 
-    def _lanes(self, signs: dict[str, str], words: str) -> str:
+    def _format_lanes(self, signs: dict[str, str], words: str) -> str:
         cells = [signs.get(name, self._bar).ljust(self._lane_cells) for name in self._scene.lanes]
         return "".join(cells) + words[: self._text_cells]
 
@@ -153,14 +168,14 @@ class _Drawing:
         else:
             fate = f"{(message.arrived_ns - message.sent_ns) / NS_PER_MS:.2f} ms"
         words = f"{kind} {fate}"[: self._text_cells]
-        return self._time(time_ns) + self._draw_arrow(message) + words
+        return self._format_time(time_ns) + self._draw_arrow(message) + words
 
     def _draw_arrow(self, message: Message) -> str:
         """Draw all lanes with an arrow across them, whose head is a cross for a lost message."""
         sender_column = self._scene.lanes.index(message.sender) * self._lane_cells
         receiver_column = self._scene.lanes.index(message.receiver) * self._lane_cells
         left, right = sorted((sender_column, receiver_column))
-        cells = list(self._lanes({}, ""))
+        cells = list(self._format_lanes({}, ""))
         for column in range(left + 1, right):
             cells[column] = self._glyphs.line
 
@@ -173,7 +188,7 @@ class _Drawing:
             cells[left + 2] = self._glyphs.line
         return "".join(cells)
 
-    def _time(self, time_ns: int) -> str:
+    def _format_time(self, time_ns: int) -> str:
         return f"{(time_ns - self._scene.origin_ns) / NS_PER_MS:>9.2f}".ljust(TIME_CELLS)
 
 
