@@ -64,15 +64,15 @@ def summary_of(coverage: CodeCoverage) -> CodeSummary | None:
     """Return the summary; None if no run has looked at a compiled program."""
     if not (coverage.functions or coverage.lacks):
         return None
-    units = {"lines" if function.file else "functions" for function in coverage.functions}
-    dependencies = _dependencies(coverage)
+    unit_names = {"lines" if function.file else "functions" for function in coverage.functions}
+    dependencies = _summarize_dependencies(coverage)
     measured = {package.name for package in dependencies}
     all_packages = measured.union(coverage.left_out)
     return CodeSummary(
         total=len(coverage.total),
         ran=len(coverage.ran),
         only_under_faults=len(coverage.only_under_faults),
-        unit=" and ".join(sorted(units, reverse=True)) or "lines",
+        unit=" and ".join(sorted(unit_names, reverse=True)) or "lines",
         never_ran=[*map(_summarize_function, coverage.never_ran()[:FUNCTIONS_KEPT])],
         ran_only_under_faults=[
             *map(_summarize_function, coverage.ran_only_under_faults()[:FUNCTIONS_KEPT])
@@ -82,13 +82,15 @@ def summary_of(coverage: CodeCoverage) -> CodeSummary | None:
         left_out=[name for name in coverage.left_out if name not in measured],
         not_found=[
             name
-            for name in coverage.named
+            for name in coverage.named  # the dependencies that the system asked to have measured
             if not any(is_package_named(package_name, [name]) for package_name in all_packages)
         ],
     )
 
 
-def _dependencies(coverage: CodeCoverage) -> Sequence[ListedPackage]:
+def _summarize_dependencies(coverage: CodeCoverage) -> Sequence[ListedPackage]:
+    # A unit is (file, line), or (function, 0) without line information. `coverage.ran` has the
+    # units that ran.
     units: defaultdict[str, set[tuple[str, int]]] = defaultdict(set)
     for function in coverage.functions:
         if function.package != OWN_PACKAGE:
@@ -116,6 +118,7 @@ def lcov_lines(coverage: CodeCoverage) -> Iterator[str]:
     """
     by_file: defaultdict[str, list[CoveredFunction]] = defaultdict(list)
     for function in coverage.functions:
+        # The format has one record per line, so leave out names with line breaks and the like.
         if function.file and function.file.isprintable():
             by_file[function.file].append(function)
     for file, functions in sorted(by_file.items()):
@@ -123,6 +126,8 @@ def lcov_lines(coverage: CodeCoverage) -> Iterator[str]:
             continue
         lines = sorted({line for function in functions for line in function.lines})
         ran = {line for line in lines if (file, line) in coverage.ran}
+        # A size of 0 bytes marks code that was inlined from another file. Its lines count, but it
+        # is not listed as a function.
         listed = [function for function in functions if function.bytes]
         listed = [function for function in listed if function.name.isprintable()]
         entered = [not ran.isdisjoint(function.lines) for function in listed]
@@ -145,6 +150,11 @@ def _source_path(function: CoveredFunction, modules: Sequence[str]) -> str | Non
 
     Go's `-trimpath` names files by their module. Those of the main module become relative to its
     folder. The others have a version, and are in the cache of modules.
+
+        example.com/db/store/log.go     becomes  store/log.go
+        example.com/Raft@v1.2.0/log.go  becomes  ~/go/pkg/mod/example.com/!raft@v1.2.0/log.go
+
+    modules: the main modules of the Go programs, here "example.com/db".
     """
     file = function.file
     if match := re.fullmatch(r"([^/][^@]*@v[^/]+)/(.+\.go)", file):

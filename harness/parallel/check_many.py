@@ -34,19 +34,26 @@ def check_paths(
     """Check paths, and yield each with a function that returns its result or raises its error.
 
     merge: whether the paths are files of one history, each the log of a client; None: they are if
-    their names differ only in numbers, their processes differ, and each event has a time. workers:
-    number of processes; None: only this one. dask: address of a Dask scheduler whose workers are
-    used; the files are sent there, and files written next to them are sent back.
+        their names differ only in numbers, their processes differ, and each event has a time.
+        Merged files yield one result, under the first path.
+    workers: number of processes; None: only this one.
+    dask: address of a Dask scheduler whose workers are used; the files are sent there, and files
+        written next to them are sent back.
+
     Raises: UsageError when the cluster cannot be used.
     """
-    may_be_client_logs = merge is None and _have_names_of_clients(paths)
     if merge:
         yield paths[0], partial(check_path, paths[0], _with_other_files(paths, options))
         return
+
+    may_be_client_logs = merge is None and _have_names_of_clients(paths)
     merged_check = _make_merged_check(paths, options) if may_be_client_logs else None
     if merged_check is not None:
         yield paths[0], merged_check
         return
+
+    # Check each path separately. With this flag, the report of a file that is not valid says how to
+    # merge the files after all.
     options = replace(options, may_be_one_client_log=may_be_client_logs)
     if dask is not None or workers is not None:
         from splitbrain.parallel import check_on_workers  # noqa: PLC0415 - most checks need none
@@ -75,11 +82,14 @@ def _make_merged_check(
 ) -> Callable[[], RunResult] | None:
     """Return a check of files that are parts of one history, judging by their processes and times.
 
-    None if they are separate histories.
+    Return None if they are separate histories. To find out, the files are read here, within the
+    user's resource limits. The check gets the result, so that it need not read them again.
     """
     imported = None
     try:
         with within(options.limits, paths[0]):
+            # With `is_certain=False`, the result is None if a process occurs in two files, or if an
+            # event has no time.
             imported = read_logs_of_clients(
                 paths,
                 failed_cas=options.failed_cas,
@@ -89,7 +99,9 @@ def _make_merged_check(
         if imported is None:
             return None
     except CoarseTimesError:
-        pass  # `check_path` refuses them together, with this reason
+        # The times are too coarse to order the events. `imported` stays None, so `check_path` reads
+        # the files again, and refuses them together with this reason.
+        pass
     except UsageError:
         return None  # each file is then refused with its own reason
     return partial(check_path, paths[0], _with_other_files(paths, options), imported)

@@ -60,7 +60,9 @@ class Experience(msgspec.Struct, kw_only=True):
     failovers_s: list[float] = []
     """How long the latest failovers took."""
     restarts_s: list[float] = []
+    """How long the latest restarts of a node's daemons took."""
     observed: Observed = Observed()
+    """What was seen on the nodes, such as the data directories and the file operations."""
     writes: int = 0
     """The number of client writes, times the number of nodes. The count of a file operation is
     compared with it to tell how rare that operation is. Runs that were too short to replace any
@@ -87,6 +89,7 @@ class Experience(msgspec.Struct, kw_only=True):
         return self.surveys.get(role or "", [])
 
     def decide_design(self, role: str | None) -> Design:
+        """Return the design for which the latest surveys of a role vote."""
         return find_majority_design(self.get_surveys(role))
 
     def add_survey(self, role: str | None, design: Design) -> None:
@@ -95,10 +98,11 @@ class Experience(msgspec.Struct, kw_only=True):
     def add(self, result: TrialResult, came_about: Iterable[Situation]) -> None:
         """Add the measurements of a run. came_about: the situations that occurred in it."""
         self.covered = [*(self.count_by_situation() + Counter(came_about)).items()]
-        played = result.played
+        played = result.played  # what the run measured while it played its scenarios
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_TIMES_KEPT:]
         self.restarts_s = [*self.restarts_s, *played.restarts_s][-_TIMES_KEPT:]
+
         # Any file operation other than a write is taken as a sign that files were replaced, unless
         # it belongs to the daemon's start.
         has_replaced_files = any(
@@ -111,6 +115,7 @@ class Experience(msgspec.Struct, kw_only=True):
         self.no_failovers += played.no_failovers
         if result.status is not Status.UNKNOWN:
             self.kinds = dict(Counter(self.kinds) + Counter(result.faults))
+            # A failover is not timed if other faults may have prolonged it.
             self.failovers += len(played.failovers_s) + played.untimed_failovers
 
     @classmethod
@@ -132,4 +137,5 @@ def locate_experience_file(store: Path, plan: Plan) -> Path:
     """Return the file for a system with these programs and options, on this cluster."""
     tested = canonical([plan.system, plan.cluster, plan.release, plan.home, {**plan.options}])
     digest = hashlib.blake2b(tested.encode(), digest_size=4).hexdigest()
+    # The file is in the folder of the store that holds the hunts of this system.
     return family_of(store, replace(plan, workload="hunt")) / f"situations-{digest}.json"

@@ -6,6 +6,10 @@ The target `{"same": id}` means the nodes of that fault, and `{"others": id}` th
 
 To *silence* a node is to crash, pause or isolate it. `let_react` keeps a fault for as long as the
 system needs to react to it.
+
+The steps need not heal every fault: the run heals what is left at the end of each scenario. A plain
+`Heal` goes on at once, while `heal_and_wait` gives the daemons time to become ready.
+`writer.sleep(a, b)` adds a pause of a random length from a to b seconds.
 """
 
 from __future__ import annotations
@@ -29,7 +33,8 @@ from splitbrain.planner.step_writer import (
 )
 
 FAR_WRITES = (6000, 6000, 11_000)
-"""How many writes a follower misses to be far behind: more than a log of 5,000 or 10,000."""
+"""How many writes a follower misses to be far behind. One of these is drawn, so it misses more than
+a log of 5,000 entries holds, and one time in three more than a log of 10,000."""
 FAR_S = 45.0
 """The longest wait for those writes."""
 REJOIN_S = 30.0
@@ -56,8 +61,11 @@ def hit_after_election(writer: StepWriter, kind: FaultKind, who: str) -> None:
 def hit_during_election(writer: StepWriter, kind: FaultKind, who: str) -> None:
     """Depose the leader and crash followers, which must then vote from their stored state."""
     leader_fault = silence(writer, LEADER)
+    # Aim at some moment of the election: from almost at once up to the length of a failover.
     writer.sleep(INSTANT.least_s, writer.times.failover_s)
-    size = None if ALL in kind.victims else 1  # None means all other nodes
+
+    # `victims` are the values of `who` that the kind supports. A size of None means all others.
+    size = None if ALL in kind.victims else 1
     follower_fault = writer.inject_and_wait(
         kind, who, restrict_to_role(kind.role, {"others": leader_fault, "size": size})
     )
@@ -73,6 +81,7 @@ def hit_while_follower_lags(writer: StepWriter, kind: FaultKind, who: str) -> No
     """
     is_brief = writer.has_chance(2, out_of=3)
     away = let_follower_lag(writer, needs_snapshot=not is_brief)
+    # A random node must not be the lagging one. With None, the nemesis draws the target for `who`.
     target = (
         restrict_to_role(kind.role, {"others": away, "size": 1}) if who == RANDOM_NODE else None
     )
@@ -96,6 +105,7 @@ def hit_during_catch_up(writer: StepWriter, kind: FaultKind, who: str) -> None:
 
 def leave_far_behind(writer: StepWriter, kind: FaultKind, who: str) -> None:
     """Keep a follower away until the others have discarded the log entries that it lacks."""
+    # Use the parameters that take the node out altogether, since random ones may be milder.
     away = writer.inject_and_wait(kind, who, params=get_outage_parameters(kind))
     await_writes_unless_stalled(writer, writer.next_rng().choice(FAR_WRITES), FAR_S)
     writer.heal_and_wait(away)
@@ -111,8 +121,10 @@ def leave_far_behind(writer: StepWriter, kind: FaultKind, who: str) -> None:
 
 def hit_during_start(writer: StepWriter, kind: FaultKind, who: str) -> None:
     """Crash a node, and hit it again while it starts."""
+    # The first crash only causes the start, so it uses a plain kind that takes hold at once.
     crash = writer.select_simplest_kinds(CRASH)[0]
     first = writer.inject_and_wait(crash, crash.choose_supported_victim(who))
     writer.steps.append(Heal(first))
+    # `restart_s` is the length of a restart, so this aims at some moment within it.
     writer.sleep(writer.times.restart_s / 20, writer.times.restart_s)
     writer.inject_and_wait(kind, who, {"same": first})

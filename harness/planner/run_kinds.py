@@ -34,15 +34,27 @@ def list_allowed_kinds(
     single_node: SingleNode,
     usable_workloads: Collection[str],
 ) -> Sequence[FaultKind]:
-    """Narrow the kinds down for a run. A rule that would leave none is ignored (`or kinds`)."""
+    """Narrow the kinds down for a run. A rule that would leave none is ignored (`or kinds`).
+
+    outline: what has been decided about the run so far. Its `profile` says what the clients do, and
+        which effects of faults go with that.
+    knowledge: what earlier runs have shown about the system.
+    single_node: chooses the faults for runs with only one node.
+    usable_workloads: the workloads that this hunt can use.
+    """
     profile = outline.profile
     avoided = {*outline.avoided}
     if not _can_test_corruption(outline, usable_workloads):
         avoided.add(CORRUPTION)
 
+    # A kind's `operations` are the file operations at which it can crash a node. Remove those that
+    # only other workloads cause.
     kinds = knowledge.crash_points.narrow_to_workload(kinds, outline.workload)
     kinds = [kind for kind in kinds if knowledge.may_take_hold(kind)] or kinds
-    # A run for chains of failovers drops the avoided kinds first, even if it then has no chains.
+
+    # Where two rules conflict, the earlier one wins. Usually the profile comes before avoidance. A
+    # run for chains (failovers in a row, with no time to settle) drops the avoided kinds first,
+    # even if it then has no chains.
     if profile.has_chains:
         kinds = [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
     kinds = [kind for kind in kinds if profile.allows(kind)] or kinds
@@ -75,6 +87,9 @@ def ration_kinds(
 
     Kinds that leave no damage, or have not been tried, always pass the draw. Corruption gets a
     run of its own, but only after the kinds that find most bugs have been tried.
+
+    weights: has the *shares*, the probabilities with which a run gets each sort of damage.
+    count_by_kind: how many faults of each kind have been tried; 0 marks a kind as new.
     """
     shares = dict.fromkeys((POWER_CUT, CLOCK), weights.power_cut_share)
     shares[CORRUPTION] = weights.corruption_share
@@ -82,12 +97,16 @@ def ration_kinds(
     def is_drawn(kind: FaultKind) -> bool:
         if not kind.may_damage or count_by_kind[kind.name] == 0:
             return True
+        # `effect` labels the kind's most severe effect. The label also determines the random
+        # number, so kinds with the same label pass or fail together.
         share = shares.get(kind.effect, weights.damage_share)
         return rng.child(kind.effect).uniform(0, 1) < share
 
     drawn = [*filter(is_drawn, kinds)] or kinds
     without_corruption = [kind for kind in drawn if kind.effect != CORRUPTION]
     has_corruption = len(without_corruption) < len(drawn)
+    # `PRODUCTIVE_EFFECTS` often find a bug without a second fault. It is enough to have tried one
+    # simple kind for each of them.
     has_tried_best_kinds = all(
         count_by_kind[kind.name]
         for kind in select_simplest_kinds(without_corruption, *PRODUCTIVE_EFFECTS)

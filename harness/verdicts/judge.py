@@ -29,19 +29,25 @@ from splitbrain.verdicts.lost_evidence import limit_stored_verdicts
 from splitbrain.verdicts.rule_steps import RUN_STEPS, VERDICT_STEPS, Checked
 
 STREAMED = "linearizable"
-"""The checker whose violations can be proved during a run."""
+"""The checker whose violations can be proved during a run, for `--stop-on-violation`."""
 
 _MAKE_UNKNOWN = {str(rule) for rule in Rule if rule.value.action in (Action.DOUBT, Action.WITHDRAW)}
 """The names of the rules that can turn a verdict into unknown."""
 
 
 def judge_run(case: Case, checkers: Sequence[Checker] = ()) -> RunResult:
-    """Return the result of a run or a history file, after these checkers and all rules."""
+    """Return the result of a run or a history file, after these checkers and all rules.
+
+    case: the evidence, how the run ended, and the verdicts that are already known, such as stored
+        ones. Those are put in doubt if their evidence has been lost since.
+    """
     evidence = case.evidence
     verdicts: Mapping[str, Verdict] = {
         **judge_all(checkers, evidence),
         **limit_stored_verdicts(case.verdicts, evidence.expected, case.missing),
     }
+    # `Rule.of` lists the rules of a stage in order. `RUN_STEPS` has the function that applies each:
+    # it takes the verdicts by checker, and returns them as the rule leaves them.
     for rule in Rule.of(Stage.RUN):
         verdicts = RUN_STEPS[rule](verdicts, case)
 
@@ -77,7 +83,10 @@ def judge_run(case: Case, checkers: Sequence[Checker] = ()) -> RunResult:
 def judge_all(
     checkers: Sequence[Checker], evidence: Evidence, crashes: list[BaseException] | None = None
 ) -> Mapping[str, Verdict]:
-    """Run each checker, and apply the rules for single verdicts. crashes: as in `run_checker`."""
+    """Run each checker, and apply the rules for single verdicts.
+
+    crashes: a list that receives the exceptions of checkers that crash.
+    """
     if not checkers:
         return {}
 
@@ -87,6 +96,7 @@ def judge_all(
     verdicts: Mapping[str, Verdict] = dict(
         _run_checkers(checkers, evidence, crashes, can_run=can_run)
     )
+    # Besides the verdicts, rules get the checker behind each, the evidence, and what is missing.
     checked = Checked(dict(zip(verdicts, checkers, strict=True)), evidence, missing)
     for rule in Rule.of(Stage.VERDICT):
         verdicts = VERDICT_STEPS[rule](rule, verdicts, checked)
@@ -173,6 +183,7 @@ def _find_doubts(case: Case, verdicts: Mapping[str, Verdict]) -> Iterator[Applie
     elif not case.has_ended:
         yield Rule.ENDED_EARLY.record("the run did not reach its end")
     elif (transcript := read_transcript(case.evidence.facts)) and transcript.problem:
+        # A test drove this run step by step, and the record of its steps reports a problem.
         yield Rule.ENDED_EARLY.record(transcript.problem)
     elif not any(verdict.judges for verdict in verdicts.values()):
         # `judges` is false for a verdict that only carries statistics.

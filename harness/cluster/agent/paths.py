@@ -23,12 +23,20 @@ LOGS = Path(f"{ROOT}/var/log/splitbrain")
 LEASE = VOLATILE / "lease"
 """The deadline, which the controller keeps extending, after which the node heals itself."""
 PACE = VOLATILE / "pace"
+"""The factor by which the agent multiplies its time limits on a slow cluster."""
 SKEW = VOLATILE / "skew"
+"""The active clock faults. Daemons whose clocks are skewed have this file mapped into memory."""
 PIDS = VOLATILE / "daemons"
-# Each of the next three files identifies a background process of the agent; see `background.py`.
+"""A folder with a record of each daemon that was started, as NAME.json."""
+
+# Each of the next three files has the id and start time of a background process of the agent.
 WATCHDOG = VOLATILE / "watchdog.json"
+"""The process that heals the node when the lease expires."""
 OBSERVER = VOLATILE / "observer.json"
+"""The process that counts incoming packets and the operations on data files."""
 FINDER = VOLATILE / "data-finder.json"
+"""The process that infers where daemons keep their data, if the system does not say."""
+
 GIVEN_DATA = VOLATILE / "given-data.json"
 """The inferred data folders that the controller has sent, by daemon."""
 FOUND_DATA = VOLATILE / "found-data.json"
@@ -66,6 +74,7 @@ def run_token() -> str | None:
 def _make_run_token() -> None:
     fresh = VOLATILE / f".run-token.{os.getpid()}"
     fresh.write_text(os.urandom(8).hex(), encoding="ascii")
+    # A link makes the whole file appear at once and, unlike a rename, never replaces a token.
     with contextlib.suppress(FileExistsError):  # another command was faster
         os.link(fresh, VOLATILE / "run-token")
     fresh.unlink()

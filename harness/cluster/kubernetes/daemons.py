@@ -37,7 +37,16 @@ _NO_CONTAINER = Container.of({})
 
 
 class PodDaemons(AgentDaemons):
-    """One daemon for each container of a pod."""
+    """One daemon for each container of a pod.
+
+    A `Target` is the pair of a node and a container's name. The base class keeps this state:
+
+    - `_specs`: the daemons of each node, by name;
+    - `_layers`: which fault holds which targets. `held(target)` is `DOWN`, `PAUSED` or None;
+    - `_starting`: the restarted targets for which a thread waits until they are ready.
+
+    It calls `_hold` to inject a fault, and `_start` and then `_await_daemon` to bring daemons back.
+    """
 
     # The harness does not write the exits of containers into their logs.
     marks_exits = False
@@ -45,7 +54,7 @@ class PodDaemons(AgentDaemons):
     def __init__(self, host: Callable[[str], PodHost], addresses: Mapping[str, str]) -> None:
         super().__init__(host, addresses, {})
         self._pod_host = host
-        self._hit: dict[str, dict[Target, str]] = {}
+        self._hit_container_ids: dict[str, dict[Target, str]] = {}
         """For each layer, the ids of the containers that it has hit, by node and container name."""
         # The ids of the containers whose back-off has been reported.
         self._reported_backoffs: set[str] = set()
@@ -59,12 +68,12 @@ class PodDaemons(AgentDaemons):
         """Return, by node, why a fault has ended early: its container has been replaced."""
         return {
             node: f"Kubernetes has replaced the container {name}"
-            for (node, name), held_id in self._hit.get(layer, {}).items()
+            for (node, name), held_id in self._hit_container_ids.get(layer, {}).items()
             if self._container(node, name).id not in (held_id, _NO_CONTAINER.id)
         }
 
     def heal(self, layer: str) -> None:
-        self._hit.pop(layer, None)
+        self._hit_container_ids.pop(layer, None)
         super().heal(layer)
 
     def has_processes(self, node: str) -> bool:
@@ -88,17 +97,22 @@ class PodDaemons(AgentDaemons):
         """Kill or pause containers, and return the agents' proof.
 
         Before a kill, the agents are told to keep the containers down if the kubelet restarts them.
+
+        command: the agent's command that kills or pauses.
+        daemon: the name of the container; None for all containers of each node.
         """
         with self._lock:
             targets = [(node, name) for node in nodes for name in self._names(node, daemon)]
             ids = {target: self._container(*target).id for target in targets}
+            # The base class records this too, but only after the requests below. If one of those
+            # fails, healing must still release the containers that are already held.
             self._layers.add(layer, hold, targets)
             if hold is Hold.DOWN:
                 for node in nodes:
                     ask(self._host(node), "hold", {"names": [*self._names(node, daemon)]})
             proof = super()._hold(layer, hold, command, nodes, daemon)
             if _has_hit_any_process(proof):
-                self._hit[layer] = ids
+                self._hit_container_ids[layer] = ids
             return proof
 
     def _get_default_grace_s(self, node: str) -> float:
@@ -109,6 +123,7 @@ class PodDaemons(AgentDaemons):
         """Let the kubelet start containers again; return those that do not run yet."""
         host = self._pod_host(node)
         released = ask(host, "release", {"names": [*specs]})["released"]
+        # The kubelet delays the start of a container that it has restarted before.
         expects_backoff = any(self._container(node, name).restarts for name in released)
         if expects_backoff and os.environ.get(SKIP_BACKOFF) == "1":
             self._replace_pod_if_safe(node, specs)

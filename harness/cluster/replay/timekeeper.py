@@ -44,18 +44,24 @@ class Halted(msgspec.Struct, frozen=True):
 
 
 def start(journal: Path) -> int:
-    """Start the timekeeper; return the pipe to which the time is written, as `HALT` packs it."""
+    """Start the timekeeper; return the pipe to which the halt time is to be written.
+
+    That time is in seconds of this machine's monotonic clock, packed by the struct `HALT`.
+    """
     # Real-time priority lets it wake on time, however busy the machine is.
     argv = ("chrt", "--fifo", "50", sys.executable, "-m", __name__, str(journal))
-    times, pipe = os.pipe()
-    subprocess.Popen(argv, stdin=times)
-    return pipe
+    read_end, write_end = os.pipe()
+    subprocess.Popen(argv, stdin=read_end)
+    return write_end
 
 
 def main() -> None:
     """Wait for the time, stop all processes, and serve one command."""
-    [halt_s] = HALT.unpack(read_halt())  # fails on any other machine, which must not be stopped
-    # Sleep until the first halt time arrives. A later one replaces it.
+    # This is a safeguard. `read_halt` reads a file that only our emulated machine has, and so fails
+    # on any other machine, whose processes must not be stopped. The value is replaced below.
+    [halt_s] = HALT.unpack(read_halt())
+
+    # Sleep until the first halt time arrives on standard input (0). A later one replaces it.
     select.select([0], [], [])
     while True:
         if select.select([0], [], [], _STEP_S)[0]:
@@ -72,15 +78,22 @@ def main() -> None:
     tty.setraw(line.fileno())
     line.send_bytes(msgspec.msgpack.encode(Halted(time_ns, len(journal), zlib.crc32(journal))))
     request = msgspec.msgpack.decode(line.recv_bytes(), type=Request)
-    serve(line, lambda: contextlib.nullcontext(LocalSession(request.on_terminal(_entry(request)))))
+
+    def start_command() -> contextlib.nullcontext[LocalSession]:
+        argv = request.on_terminal(_prefix_with_nsenter(request))
+        return contextlib.nullcontext(LocalSession(argv))
+
+    # `serve` relays the command's input and output over the line, or the error if it cannot start.
+    serve(line, start_command)
     signal.pause()  # until the host has read the answer, and ends the machine
 
 
 def _stop_others() -> None:
     """Stop all processes, except those that serve the file system of a fault."""
-    os.kill(-1, signal.SIGSTOP)
+    os.kill(-1, signal.SIGSTOP)  # all but init and this process
     # Give up real-time priority, which the command would inherit.
     os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    # Resume the processes that have /dev/fuse open, or the command would hang on their files.
     for file in Path("/proc").glob("[0-9]*/fd/*"):
         with contextlib.suppress(OSError):
             if file.readlink().name == "fuse":
@@ -89,10 +102,13 @@ def _stop_others() -> None:
     subprocess.Popen(("chrt", "--idle", "0", "idle"))
 
 
-def _entry(request: Request) -> tuple[str, ...]:
+def _prefix_with_nsenter(request: Request) -> tuple[str, ...]:
     """Return the requested command, prefixed to run on its node or in the clients' network."""
     if request.node == CLIENTS:
+        # The parent process is the controller, which runs the clients.
         return ("nsenter", f"--target={os.getppid()}", "--net", *request.argv)
+    # The nodes are embedded hosts. `parent()` is the folder with the state of all runs, in which
+    # NODE.pid identifies the init process of a node.
     init_process = next(map(ProcessId.read, parent().glob(f"*/{request.node}.pid")), None)
     if init_process is None or not init_process.is_alive():
         raise UsageError(f"{request.node} is down at that time", advice="choose another with --at")

@@ -17,7 +17,10 @@ from splitbrain.workloads.workload import Workload
 
 
 class RunClients:
-    """The clients of one run: the system's, or those that the workload brings along."""
+    """The clients of one run: the system's, or those that the workload brings along.
+
+    run: the state that all phases of the run share.
+    """
 
     def __init__(self, run: RunState) -> None:
         self._run = run
@@ -31,11 +34,20 @@ class RunClients:
         self._workload_factory = self._resources.enter_context(clients)
 
     def create_workers(self) -> None:
+        """Set `run.workers`: the pool in which each worker performs one client's operations."""
         run = self._run
         run.workers = run.timing.make_workers(run.experiment, run.journal, self._workload_factory)
-        run.workers.reserve(run.plan.worker_count - run.plan.concurrency)
+
+        # The load uses `concurrency` workers. Any further ones are for the steps of a test.
+        test_worker_count = run.plan.worker_count - run.plan.concurrency
+        run.workers.reserve(test_worker_count)
+
+        # `Meanings` says of each operation whether it reads or writes, and which keys it touches.
         run.workers.meanings = Meanings.of(run.experiment.facts)
+        # `keep` is called with the first exception of each kind that a client raises.
         run.workers.exceptions.keep = self._tracebacks.append
+        # Record to which nodes the workers were assigned. The history does not show that, since an
+        # operation names the node that answered.
         run.store_fact(CLIENTS_FACT, run.workers.placement)
 
     def watch_traffic(self) -> Callable[[], Mapping[str, Value]]:

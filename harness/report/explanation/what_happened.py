@@ -60,6 +60,7 @@ def what_happened(account: Account, anomaly: Anomaly, most: int = STEPS_SHOWN) -
 
     Return nothing if faults were not recorded and the steps would only repeat the proof.
 
+    account: the run's evidence, with the faults, exits and leaders that were derived from it.
     most: the limit on steps, which only the proof itself may exceed.
     """
     proof = proof_steps(account, anomaly)
@@ -72,7 +73,8 @@ def what_happened(account: Account, anomaly: Anomaly, most: int = STEPS_SHOWN) -
     if not steps or has_no_context:
         return ()
 
-    # A step shows a range of times only if its place in the order is in doubt.
+    # A step happened at some time from its `earliest_ns` to its `latest_ns`. It shows that range
+    # only if its place in the order is in doubt, and otherwise a single time.
     steps = in_order(steps)
     doubtful_positions = _find_overlapping(steps)
     story = []
@@ -81,6 +83,7 @@ def what_happened(account: Account, anomaly: Anomaly, most: int = STEPS_SHOWN) -
         story.append(add_source_line(account, timed_step))
 
     if unknown := unknown_outcomes(account, anomaly):
+        # `brief` is a shorter form of the remark, which leaves out the example at its end.
         without_example = unknown.partition(", first ")[0]
         story.append(replace(_make_remark(unknown, steps), brief=without_example))
     remarks = [
@@ -237,14 +240,21 @@ class _Context:
         self._account = account
         self._anomaly = anomaly
         self._proof = proof
-        self._narrowed = account.narrowed(anomaly)
-        self._involved_nodes = nodes_of(self._narrowed) | {step.node for step in proof if step.node}
+        # Narrowing keeps the part of the proof that points to the cause. For a lost element, that
+        # is its last sighting and the first read without it.
+        narrowed = account.narrowed(anomaly)
+        self._involved_nodes = nodes_of(narrowed) | {step.node for step in proof if step.node}
+        # The faults and the pauses of threads that may have caused it, the likeliest first.
         self._suspects = account.suspects(anomaly)
         self._pauses = account.suspect_pauses(anomaly)
+
+        # A fault's `earliest_ns` is the first moment at which nodes can have felt it.
         starts_ns = [step.earliest_ns for step in proof]
         starts_ns += [fault.earliest_ns for fault in self._suspects]
         self._from_ns = min(starts_ns, default=None)
         self._until_ns = self._find_end_ns()
+
+        # `account.held` has the faults that took hold; `account.faults` also has the missed ones.
         self._faults = [fault for fault in account.held if fault.earliest_ns <= self._until_ns]
         self._exits = [event for event in account.exits if event.earliest_ns <= self._until_ns]
 
@@ -423,16 +433,17 @@ class _Context:
         ]
         if pauses:
             return [pause_event(fault, pauses)]
-        hit, *ending = fault_events(self._account, fault, self._involved_nodes)
+        injection, *ending = fault_events(self._account, fault, self._involved_nodes)
 
         # Leave out a restart that the proof already shows as a "boot" record.
         starts = [
             (step.earliest_ns, step.latest_ns) for step in self._proof if step.record == "boot"
         ]
         ending = [step for step in ending if (step.earliest_ns, step.latest_ns) not in starts]
+        # `healing_ns` is when the healing began, and `healed_ns` when it was complete.
         was_healing = (fault.healing_ns or inf) <= self._until_ns
         return [
-            hit,
+            injection,
             *(step for step in ending if was_healing or step.earliest_ns <= self._until_ns),
         ]
 
@@ -466,11 +477,13 @@ class _Context:
         return [*new_terms[:MAIN_TERMS], *ongoing[-1:], *new_terms[MAIN_TERMS:]]
 
     def _leader_step(self, term: Term) -> Event:
+        """Return the step in which a node became the leader, worded to suit the proof."""
         event = term.beginning
         origin_ns = self._account.origin_ns
         if term.includes(origin_ns):
             text = f"{term.node} was leader when the load began"
             return replace(event, earliest_ns=origin_ns, latest_ns=origin_ns, text=text)
+        # `in_detail` also gives the term, the log and the votes. It goes with a proof from traces.
         if term.in_detail and any(step.record for step in self._proof):
             return replace(event, text=term.in_detail)
         if self._lacks_write(term):
