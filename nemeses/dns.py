@@ -35,7 +35,7 @@ class DnsParameters(msgspec.Struct, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         if self.shape == "slow" and not self.delay_ms:
             raise ValueError("the shape 'slow' needs \"delay_ms\"")
-        ipaddress.IPv4Address(self.address)
+        ipaddress.IPv4Address(self.address)  # raises ValueError if it is invalid
 
     def to_instruction(self) -> DnsFault:
         return DnsFault(
@@ -48,6 +48,9 @@ class DnsParameters(msgspec.Struct, frozen=True, kw_only=True):
 class Dns(UniformFault[DnsParameters]):
     """Breaks name resolution; the proof is the result of looking up another node's name."""
 
+    # `UniformFault` injects and heals. It calls the parameters' `to_instruction`, stores the result
+    # under `detail_key` in the resolved fault for replays, and passes it to `testbed.dns.fail`.
+    # Random faults take the `shapes` in turn.
     kind = "dns"
     effects = (Effect.BREAKS_DNS,)
     parameters = DnsParameters
@@ -58,6 +61,7 @@ class Dns(UniformFault[DnsParameters]):
     detail_key = "fault"
 
     def unavailable(self, testbed: Testbed) -> str | None:
+        # `cannot_fail` returns why look-ups cannot be broken on these hosts, or None if they can.
         return self.unavailable_reason if testbed.dns is None else testbed.dns.cannot_fail()
 
     def random_parameters(self, rng: Keyed, shape: str) -> Mapping[str, Value]:

@@ -2,6 +2,9 @@
 
 In a long fork, one reader sees write A but not B, while another sees B but not A. Snapshot
 isolation forbids that. A group is a range of consecutive keys that one transaction reads.
+
+With groups of three, the transaction [["w", 4, 1]] writes 1 to key 4. That key is in group 1, which
+[["r", 5, None], ["r", 3, None], ["r", 4, None]] reads. The reply has the values in place of None.
 """
 
 from __future__ import annotations
@@ -48,12 +51,16 @@ class Groups(Steady, frozen=True):
     """Generates writes of the keys 0, 1, 2 and so on, mixed with reads of whole groups.
 
     Most reads are of the group that is being written, or of the group before it.
+
+    A generator is immutable, so `step` returns an operation and the generator's next state.
+    `Steady` means that the results of operations do not affect it.
     """
 
     rng: Keyed
     parameters: LongForkParameters
     groups: KeySets
-    """Chooses the group to read, given the number of keys written so far."""
+    """Chooses the group to read, given the number of keys written so far. `of(n)` is the group of
+    key n or, now and then, an older one."""
     number: int = 0
     """The number of operations so far."""
     written: int = 0
@@ -88,10 +95,14 @@ class LongFork(KeyedWorkload[LongForkParameters]):
     name = "long-fork"
     vocabulary = TRANSACTIONS
     parameters = LongForkParameters
+    # The values in transactions may be sent as texts instead of integers.
     opaque_values = OF_REGISTER_TRANSACTIONS
     checker = "splitbrain.checkers.transactions.long_fork:LongFork"
+    # The parameters that are passed on to the checker.
     checker_parameters = ("group_size",)
+    # The parameter that names the consistency level, although there is only one to choose here.
     level_parameter = "consistency"
+    # Other values that a hunt may choose for each parameter. These are choices, not ranges.
     drawable_parameters = {"group_size": (2, 5), "writes": (3,)}
 
     def operations(self, load: Load, parameters: LongForkParameters, rng: Keyed) -> Generator:

@@ -16,6 +16,7 @@ from splitbrain.generators import Generator, Invocation, in_bursts, processes, r
 from splitbrain.workloads.final_reads import final_reads
 
 CLIENT_RATE_HZ = 100.0
+"""The operations per second of each client, unless the run sets a rate."""
 
 
 class UniqueIdsParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,7 +32,9 @@ class UniqueIds(Workload):
     name = "unique-ids"
     vocabulary = IDS
     parameters = UniqueIdsParameters
+    # A valid verdict needs ten successes during faults, and one in the final phase.
     floor = Floor(during=10, after=1)
+    # A run in which no operations overlap is unknown, since it has not tested for races.
     needs_contention = True
 
     async def process(self, client: Process) -> None:
@@ -40,8 +43,10 @@ class UniqueIds(Workload):
     def checkers(self, load: Load) -> Sequence[Checker]:
         from splitbrain.checkers.data_types import monotonic, unique_ids  # noqa: PLC0415 - slow
 
+        # `options_of` parses the run's parameters. `owner` and `word` are for its error messages.
         owner = f"the workload {self.name}"
-        if options_of(self.parameters, load.params, owner=owner, word="parameter").timestamps:
+        parameters = options_of(self.parameters, load.params, owner=owner, word="parameter")
+        if parameters.timestamps:
             return [unique_ids.UniqueIds(), monotonic.Monotonic()]
         return [unique_ids.UniqueIds()]
 
@@ -50,6 +55,8 @@ class UniqueIds(Workload):
         calls = processes(self.process, load)
         hz = load.rate_hz or CLIENT_RATE_HZ * load.concurrency
         rng = Keyed.of(load.seed, self.name).child("rate")
+        # In a burst, several clients start together. `contended` is false in plans of earlier
+        # releases, which must replay unchanged.
         if load.contended:
             return time_limit(in_bursts(calls, hz, rng, nodes=len(load.nodes)), load.time_limit_s)
         return time_limit(rate(calls, hz, rng), load.time_limit_s)
@@ -61,4 +68,6 @@ class UniqueIds(Workload):
     def retry_steps(
         self, load: Load, operation: Invocation, number: int
     ) -> Sequence[Invocation] | None:
+        # These steps show that an operation works again after healing. Repeating it is enough;
+        # `number`, an unused value for writes, is not needed.
         return [operation]

@@ -50,10 +50,13 @@ class CrashTally:
         self._first_matches: dict[_Identity, LogMatch] = {}
 
     def add(self, match: LogMatch) -> None:
+        """Count a match, and merge what it shows into the first match of the same crash."""
         log = match.log
         identity = _Identity(log.node, log.daemon, match.crash.signature, match.is_survived)
         first = self._first_matches.setdefault(identity, match)
         signatures = dict.fromkeys(first.other_signatures + match.other_signatures)
+        # `led_to_final_exit` means that the daemon stayed down afterwards. Only the first match is
+        # reported, so it takes this mark from a later one.
         self._first_matches[identity] = replace(
             first,
             led_to_final_exit=first.led_to_final_exit or match.led_to_final_exit,
@@ -82,15 +85,18 @@ class CrashTally:
 def _build_anomaly(match: LogMatch, count: int, evidence: Evidence) -> Anomaly:
     log = match.log
     more = f" ({count} lines like it)" if count > 1 else ""
-    ending = match.next_exit if match.led_to_exit else None
-    when = describe_crash_time(evidence, log, match.line, ending)
+    # `next_exit` is the daemon's first exit from this line on, which may have had another cause.
+    caused_exit = match.next_exit if match.led_to_exit else None
+    when = describe_crash_time(evidence, log, match.line, caused_exit)
     # `DEFECT_EXIT_MARKS` are not written by the daemon: splitbrain logs them after SIGSEGV or
     # SIGFPE.
     verb = "exited at" if match.pattern in DEFECT_EXIT_MARKS.values() else "wrote in"
 
     details: dict[str, Value] = {"node": log.node, "daemon": log.daemon, "line": match.line}
     details |= {"text": match.text, "pattern": match.pattern}
-    if (time_ns := find_exit_time_ns(evidence, log.node, ending)) is not None:
+    # Date the crash by its exit, or else by the log's timestamps before and after the line.
+    # `origin_ns` is the zero of the times in reports, and None if that is not known.
+    if (time_ns := find_exit_time_ns(evidence, log.node, caused_exit)) is not None:
         details["time_ns"] = time_ns
     elif evidence.origin_ns is not None:
         between = bracket_line_time(evidence, log, match.line)

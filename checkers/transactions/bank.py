@@ -4,6 +4,9 @@ A read returns the balances of all accounts as a map, as in Jepsen's bank test. 
 that the read mixed two states, or that half of a transfer was lost. A transfer lost as a whole
 leaves the total unchanged, so the last reads are also compared with the sum of the transfers,
 account by account: each account is a counter, and each transfer changes two of them.
+
+For example, an account opens with 10. Before a read begins, it has received 5, and a transfer of 3
+to another account has timed out. The read must then find a balance from 12 to 15.
 """
 
 from __future__ import annotations
@@ -109,6 +112,19 @@ class Bank(HistoryChecker):
         return build_verdict(findings, {"reads": len(rows), "total": total}, reasons, notes)
 
 
+@dataclass(frozen=True, slots=True)
+class _Impossible:
+    """An account whose balance in a read contradicts the transfers.
+
+    low, high: the possible balances.
+    """
+
+    read: int
+    account: str
+    low: int
+    high: int
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _BalanceReads:
     """The balances that reads found. Methods identify a read by its index in `row`."""
@@ -134,7 +150,8 @@ class _BalanceReads:
     def of(
         cls, history: History, rows: Integers, opening: Balances | None, total: int | None
     ) -> _BalanceReads:
-        # Parse each distinct result once. The extra last one stands for null.
+        # Parse each distinct result once. `dictionary` has them as JSON texts, and `items` has each
+        # read's index into it, or a negative number for null. Null gets an extra last entry.
         coded = history.result.take(rows).codes()
         code = np.where(coded.items < 0, len(coded.dictionary), coded.items)
         values = [*(from_canonical(_ESCAPE.sub('"', text)) for text in coded.dictionary), None]
@@ -239,19 +256,6 @@ def _list_accounts(history: History, transfers: Integers) -> Iterator[str]:
             yield from (_account_name(value[end]) for end in ("from", "to") if end in value)
 
 
-@dataclass(frozen=True, slots=True)
-class _Impossible:
-    """An account whose balance in a read contradicts the transfers.
-
-    low, high: the possible balances.
-    """
-
-    read: int
-    account: str
-    low: int
-    high: int
-
-
 def _find_impossible_balances(
     history: History, balances: _BalanceReads, last_reads: Integers
 ) -> list[_Impossible]:
@@ -270,6 +274,9 @@ def _find_impossible_balances(
     gains = _compute_gains(balances, last_reads)
     tally = _build_counters(history, names, balances.row[last_reads], gains)
 
+    # Find the lowest and highest value that each counter read may have. Neither exception applies
+    # to a bank: no counter may be reset (`is_volatile`), and no read is kept from narrowing the
+    # bounds of later ones (`is_checked_alone`).
     all_false = np.zeros(len(tally.reads.row), np.bool_)
     limits = compute_bounds(tally, is_volatile=all_false, is_checked_alone=all_false)
     wrong_pairs = np.flatnonzero(limits.are_exceeded_by(tally.reads.value))
@@ -317,6 +324,7 @@ def _build_counters(
 
     Raises: NotTransfersError.
     """
+    # By row, when each operation began and ended, as positions in the order of all events.
     begun, ended = compute_positions(history)
     transfers = np.flatnonzero(history.is_f("transfer") & history.may_take_effect)
     sender, recipient, amount = _parse_transfers(history.argument.take(transfers), names)

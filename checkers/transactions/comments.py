@@ -4,8 +4,9 @@ Each `write` inserts a row, and each `read` returns all rows, as in Jepsen's tes
 "causal-reverse". Strict serializability forbids a read that sees a write but misses one that was
 acknowledged before that write began. Serializability alone allows it.
 
-A table is treated as a set (`set.contents`): each inserted value is a *member*, with the times at
-which its write began and was acknowledged. `tables.read_row` has the reads' rows in the history.
+For example, write(a) is acknowledged at time 2, write(b) begins at time 3, and a read returns only
+b. The latest write that it saw began at 3. One write had been acknowledged by then, but the read
+returned none of those, so it is an anomaly. Counting in this way avoids comparing pairs of writes.
 """
 
 from __future__ import annotations
@@ -42,6 +43,10 @@ class Comments(HistoryChecker):
     unchecked = "stale reads and lost rows, unless a later row was seen"
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
+        # A table is treated as a set: a write is an *add*, and its value a *member*. Members and
+        # reads are numbered. By member, `add_begun` and `add_acknowledged` have the times of its
+        # write, and `may_be_added` is false if that was refused. By read, `read_results` has the
+        # members that it returned, and `read_row` its position in the history.
         tables = extract_sets(history, ["write"])
         reasons = []
         if len(tables.malformed):
@@ -49,12 +54,13 @@ class Comments(HistoryChecker):
             reasons.append(f"{Phrases().describe(first)}, which is not a list of rows")
         elif not len(tables.read_row):
             return build_vacuous_verdict(evidence, "no rows were read")
+
         # For each read, find the latest start among the writes that it saw, or -1 if it saw none.
         write_begun = np.where(tables.may_be_added, tables.add_begun, -1)
         latest = tables.read_results.max_over_members(write_begun, -1)
 
         def describe(read: int) -> Description:
-            missing, later = _reversed_pair(tables, read, int(latest[read]))
+            missing, later = _find_reversed_pair(tables, read, int(latest[read]))
             text = (
                 f"{Phrases().name(tables.get_read(read))} saw {tables.format_member(later)} "
                 f"and not {tables.format_member(missing)}, which had been acknowledged "
@@ -79,20 +85,21 @@ def _find_reversed_reads(tables: Contents, latest: Integers) -> Integers:
     """
     # Each table has its own range of times, its window. So counting from the start of that window
     # leaves out the writes to other tables.
-    window_start = tables.windows.first(tables.windows.key[tables.read_row])
+    table_of_read = tables.windows.key[tables.read_row]
+    window_start = tables.windows.first(table_of_read)
+    # A write that was never acknowledged has the last time of its window, and so is not counted.
     acked = np.sort(tables.add_acknowledged)
     expected_count = np.searchsorted(acked, latest) - np.searchsorted(acked, window_start)
+
     members = tables.read_results.members
     # `members` has the results of all reads one after the other. Find the read of each item.
     read_of_member = np.repeat(np.arange(len(tables.read_row)), tables.read_results.member_count)
-    seen_count = np.bincount(
-        read_of_member[tables.add_acknowledged[members] < latest[read_of_member]],
-        minlength=len(tables.read_row),
-    )
+    is_expected = tables.add_acknowledged[members] < latest[read_of_member]
+    seen_count = np.bincount(read_of_member[is_expected], minlength=len(tables.read_row))
     return np.flatnonzero((latest >= 0) & (seen_count < expected_count))
 
 
-def _reversed_pair(tables: Contents, read: int, latest: int) -> tuple[int, int]:
+def _find_reversed_pair(tables: Contents, read: int, latest: int) -> tuple[int, int]:
     """Return the missing write that was acknowledged first, and the seen write that began last."""
     members = tables.read_results.get_members(read)
     key = tables.windows.key[tables.read_row[read]]

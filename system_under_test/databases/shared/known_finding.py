@@ -3,6 +3,10 @@
 The constants are shared by the entries of all databases. Tuples of "checker: anomaly" texts serve
 as a finding's `consequences`: the failures that it can explain. A `Cause` serves in its
 `caused_by`, and lists effects of faults that can bring the finding about.
+
+For example, a finding with `consequences=LOST_OR_STALE` and `caused_by=(FAILOVER,)` can explain a
+stale read after a partition or a kill. It explains neither a read of a value that nobody wrote, nor
+a stale read before the first fault.
 """
 
 from __future__ import annotations
@@ -28,7 +32,9 @@ MISSING = (
 """What clients observe when single acknowledged writes are gone."""
 
 _CAUSAL = "write-co-read write-co-init-read write-hb-init-read cyclic-cf"
+"""Violations of causal consistency, such as a read that misses a write on which it depends."""
 _CYCLES = "G-single-item G-nonadjacent-item G2-item"
+"""Cycles of dependencies between transactions, in which some read has missed a write."""
 LOST_OR_STALE = (
     *MISSING,
     *_failures("linearizable", "lost-update stale-read nonlinearizable broken-cas-chain"),
@@ -44,6 +50,7 @@ LOST_OR_STALE = (
     *_failures("queue", "duplicate-delivery reordered-delivery false-empty"),
     *_failures("log", "nonmonotonic-poll nonmonotonic-send"),
     *_failures("list-append", f"incompatible-order lost-update {_CYCLES}"),
+    # Cycles that close only through the order within a process or in real time: "G0-realtime".
     *(
         f"{cycle}-{order}"
         for cycle in _failures("list-append", f"G0 G1c G-monotonic {_CYCLES}")
@@ -69,6 +76,7 @@ STAYS_DOWN = ("logs: crash-in-log", "recovery: no-recovery", "recovery: daemon-d
 """What checkers observe when a daemon crashes and does not come back."""
 
 UNREACHABLE = (Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.CUTS_MESSAGES, Effect.UPGRADES)
+"""The effects with which a node does not answer at all."""
 OUTAGE = Cause((*UNREACHABLE, Effect.DELAYS_MESSAGES, Effect.DENIES_WRITES, Effect.SLOWS_DISK))
 """A node does not answer in time."""
 FAILOVER = Cause(

@@ -1,4 +1,9 @@
-"""The reference Raft on the controller: options, clients, members."""
+"""The reference Raft on the controller: options, clients, members.
+
+This adapter lets a run test splitbrain's own implementation of Raft. The base class starts the
+nodes, and sends them admin requests with `ask_all`. This module adds what is specific to Raft: its
+promises, the choice of a client, when it has settled, and how its members are changed.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,7 @@ class RaftSystem(ReplicatedSystem[Options]):
     default_workload = "register"
     functions = frozenset(f.name for vocabulary in DATA_TYPES for f in vocabulary)
     ordered_links = False  # Raft does not rely on the order of messages
-    messages_are_values = True
+    messages_are_values = True  # simulated nodes may share decoded messages
     checkers: Sequence[str] = ("raft",)
     # Shrinking may lower this option as far as 2, so that snapshots happen sooner.
     thresholds: Mapping[str, int] = {"snapshot_entries": 2}
@@ -81,6 +86,7 @@ class RaftSystem(ReplicatedSystem[Options]):
         "snapshot installed": {"event": "install"},
         "members changed": {"event": "config"},
     }
+    # The fields of a node's complete status. "applied" and "last" are indexes in its log.
     status_fields = frozenset({"role", "term", "leader", "applied", "last", "members"})
     node_options = Options
     bugs = BUGS
@@ -90,7 +96,10 @@ class RaftSystem(ReplicatedSystem[Options]):
     own: RaftSystemOptions
 
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:
-        """Return options that change how Raft works, but not what it guarantees."""
+        """Return options that change how Raft works, but not what it guarantees.
+
+        Each comes with the values that a hunt may choose instead of the default.
+        """
         options: dict[str, Sequence[Value]] = {
             "batch_entries": (1, 4),
             "snapshot_entries": (10, 50, 200),
@@ -98,8 +107,11 @@ class RaftSystem(ReplicatedSystem[Options]):
             "pre_vote": (False,),
             "retry": (True,),
         }
+        # These ranges of timeouts suit the default heartbeat, but perhaps not one that the user
+        # set.
         if "heartbeat_ms" not in self._options:
             options["election_ms"] = ([200, 400], [300, 2000], [1000, 1500])
+        # Nodes refuse to read by lease without `check_quorum`.
         if not self.common_options.lease_reads:
             options["check_quorum"] = (False,)
         return options
@@ -168,7 +180,10 @@ class RaftSystem(ReplicatedSystem[Options]):
         topology: Topology,
         statuses: Mapping[str, Mapping[str, Value]],
     ) -> str | None:
-        """Return why there is no single leader that all follow, or which node lags behind it."""
+        """Return why there is no single leader that all follow, or which node lags behind it.
+
+        None means that the system has settled.
+        """
         leaders = [node for node, status in statuses.items() if status["role"] == "leader"]
         if len(leaders) != 1:
             return "nobody leads" if not leaders else f"{' and '.join(leaders)} both lead"

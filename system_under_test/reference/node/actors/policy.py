@@ -37,6 +37,7 @@ class Policy:
     """The correct decisions."""
 
     kinds: Mapping[str, type[Actor]] = KINDS
+    """The class that implements each kind of actor."""
     asks_time_out = True
     """An ask without an answer times out."""
     resend_ns: int | None = None
@@ -56,13 +57,18 @@ class Policy:
     # -- messages
 
     def is_new(self, message: Name, last: Name | None) -> bool:
-        """Return whether a message is not a duplicate, and not older than the last one."""
+        """Return whether a message is not a duplicate, and not older than the last one.
+
+        message, last: the ids of this message, and of the last one that was accepted from the same
+        node. An id is (node, how often it had started, counter), so each node's ids increase.
+        """
         return last is None or message > last
 
     def enqueue(self, mailbox: MutableSequence[Envelope], envelope: Envelope) -> None:
         mailbox.append(envelope)
 
     def has_room(self, waiting: int) -> bool:
+        """Return whether a mailbox with this many waiting messages can take another."""
         return waiting < self.options.mailbox
 
     def may_begin(self, in_progress: Sized) -> bool:
@@ -72,7 +78,11 @@ class Policy:
     # -- asks
 
     def ask_number(self, number: int, taken: Container[int]) -> int:
-        """Return the number of a new ask, which is unique."""
+        """Return the number of a new ask, by which its answer is matched to it.
+
+        number: one that was never used before.
+        taken: the numbers of the open asks, for the bug that reuses those of earlier ones.
+        """
         return number
 
     # -- supervision
@@ -102,4 +112,5 @@ class Policy:
     # -- persistence
 
     def persists(self, kind: str) -> bool:
+        """Return whether actors of a kind store their state, so that it survives a crash."""
         return kind in self.options.persisted

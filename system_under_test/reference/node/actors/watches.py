@@ -21,17 +21,16 @@ from .policy import Policy
 
 @dataclass(slots=True)
 class _Watch:
-    """A watch.
-
-    watcher, watcher_life: the path and life of the watcher.
-    """
+    """One watcher's wait for the end of one target. A `Name` is an id that is never reused."""
 
     name: Name
+    """The id of this watch, by which an answer refers to it."""
     watcher: str
+    """The path of the watcher. A path is the address of an actor."""
     watcher_life: Name
     target: str
     """The path of the watched actor."""
-    life: Name | None = None
+    target_life: Name | None = None
     """The life of the watched actor; None until it was first seen."""
     unanswered_looks: int = 0
 
@@ -39,6 +38,7 @@ class _Watch:
 class Watches:
     """The watches of one node's actors.
 
+    outbox: issues ids, sets timers, and writes the trace.
     look: sends a query to the target's node.
     notify: delivers a notice, given the paths of the watcher and the target.
     """
@@ -57,7 +57,7 @@ class Watches:
         self._open: dict[Name, _Watch] = {}
 
     def add(self, watcher: str, life: Name, target: str) -> None:
-        """Start to watch, unless this watcher already does."""
+        """Start to watch, unless this watcher already does. life: that of the watcher."""
         if any(w.watcher_life == life and w.target == target for w in self._open.values()):
             return
         watch = _Watch(self._outbox.next_name(), watcher, life, target)
@@ -75,14 +75,16 @@ class Watches:
         if watch is None:
             return
         watch.unanswered_looks = 0
-        if watch.life is None and seen.life is not None:
-            watch.life = seen.life
+        if watch.target_life is None and seen.life is not None:
+            watch.target_life = seen.life
             self._trace("watched", watch)
+        # `lives` says whether the watched life still runs. It is also false if there was no such
+        # actor, in which case `seen.life` is None.
         if not seen.lives:
             self._notify(watch)
 
     def targets(self) -> Sequence[tuple[str, Name | None]]:
-        return [(watch.target, watch.life) for watch in self._open.values()]
+        return [(watch.target, watch.target_life) for watch in self._open.values()]
 
     def _check(self, watch: _Watch) -> None:
         """Query the target and schedule the next query, for as long as the watch is open."""
@@ -90,13 +92,14 @@ class Watches:
             return
         watch.unanswered_looks += 1
         self._outbox.after(self._outbox.options.watch_ns, lambda: self._check(watch))
+        # Only a planted bug takes silence for death.
         if self._policy.presumes_dead(watch.unanswered_looks):
             self._notify(watch)
         else:
-            self._look(Look(watch=watch.name, path=watch.target, life=watch.life))
+            self._look(Look(watch=watch.name, path=watch.target, life=watch.target_life))
 
     def _notify(self, watch: _Watch) -> None:
-        if self._policy.forgets_watch:
+        if self._policy.forgets_watch:  # always, unless a bug is planted
             del self._open[watch.name]
         self._trace("notified", watch)
         self._notify_watcher(watch.watcher, watch.target)
@@ -108,5 +111,5 @@ class Watches:
             path=watch.watcher,
             life=watch.watcher_life,
             target=watch.target,
-            target_life=watch.life,
+            target_life=watch.target_life,
         )
