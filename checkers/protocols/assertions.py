@@ -28,7 +28,12 @@ from splitbrain.core.verdict import GOALS, Anomaly, Status, Verdict
 ANOMALY_LIMIT = 20
 OUTPUT_SHOWN = 500
 _DURING_FAULTS = ("_driver", "anytime")
-"""Suffixes of the kinds of commands that run while faults are injected."""
+"""Suffixes of the kinds of commands that run while faults are injected.
+
+A command is a program of the user's that the workload `commands` runs, and its kind says when. A
+*driver*, such as `parallel_driver`, puts load on the system, and `anytime` runs beside the drivers.
+The other kinds run before the load (`first`) or after healing (`finally`, `eventually`).
+"""
 
 
 @dataclass(frozen=True)
@@ -44,6 +49,7 @@ class Assertions(HistoryChecker):
         # Only a command that has ended has a dictionary, with its exit status, as its result.
         ended = [operation for operation in operations if isinstance(operation.result, dict)]
 
+        # An observation is a record in the journal that a client adds beside its operations.
         assertions: list[Observe] = []
         anomalies: list[Anomaly] = []
         for index, observation in evidence.observations or ():

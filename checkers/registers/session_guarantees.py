@@ -56,7 +56,7 @@ class _SessionGuarantee(RegisterChecker):
 
     def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
         accesses = case.accesses
-        past = Past(accesses)
+        past = Past(accesses)  # the causal order: which entries each entry depends on
         versions = verify_versions(accesses)
         if past.ancestry.is_cyclic:
             findings.reasons.append(
@@ -84,6 +84,15 @@ class _SessionGuarantee(RegisterChecker):
     def _explain_violation(
         self, case: RegisterHistory, known_writes: KnownWrites, missed: Missed
     ) -> Anomaly:
+        """Return the anomaly of a read that missed a write, with the operations that prove it.
+
+        The fields of `missed` are entries. In the example at the top of this module they are:
+
+            read      B reads the initial value of x
+            write     A writes x=1, which that read missed
+            known_by  the same write; with `covers_reads` it would be a read of x=1
+            link      A writes y=2, and B reads y=2; None within one session
+        """
         read = missed.read
         write = missed.write
         source = int(case.accesses.source[read])
@@ -111,10 +120,10 @@ class _SessionGuarantee(RegisterChecker):
             case.describe(missed.known_by) if self.covers_reads else case.name(missed.known_by)
         )
         if missed.link is not None:
-            later, reader = missed.link
+            seen_write, seeing_read = missed.link
             return (
-                f"in the same session {case.describe(reader)} before, which {case.name(later)} had "
-                f"made after {earlier} in one session"
+                f"in the same session {case.describe(seeing_read)} before, which "
+                f"{case.name(seen_write)} had made after {earlier} in one session"
             )
         if self.covers_reads:
             return f"in the same session {earlier} before"

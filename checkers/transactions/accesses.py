@@ -158,6 +158,23 @@ class Accesses:
         )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _MicroOperations:
+    """The micro-operations of some transactions. Each array has one item per micro-operation.
+
+    If row 7 appends and then reads, and row 9 only reads, `txn` is [7, 7, 9], `index` is [0, 1, 0]
+    and `is_append` is [True, False, False].
+    """
+
+    column: TransactionColumn
+    cells: Integers
+    """The index of each micro-operation in `column`."""
+    txn: Integers
+    index: Codes
+    """The index of each micro-operation in its transaction."""
+    is_append: Booleans
+
+
 def split_transactions(history: History, changes: Sequence[str] = APPEND) -> Accesses:
     """Split the transactions of a history into micro-operations.
 
@@ -239,19 +256,6 @@ def _keep_list_reads(
     return read[~is_other], (reason,)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _MicroOperations:
-    """The micro-operations of some transactions."""
-
-    column: TransactionColumn
-    cells: Integers
-    """The index of each micro-operation in `column`."""
-    txn: Integers
-    index: Codes
-    """The index of each micro-operation in its transaction."""
-    is_append: Booleans
-
-
 def _extract_micro_operations(
     history: History, column: Column, rows: Integers, changes: Sequence[str]
 ) -> _MicroOperations:
@@ -265,6 +269,7 @@ def _extract_micro_operations(
     cells = part.indexes()
     f = part.f.items[cells]
     is_append = _is_one_of(f, names, changes)
+    # Each transaction has `count` consecutive cells, from its `begin` on.
     txn = np.repeat(rows, part.count)
     others = np.flatnonzero(~(is_append | _is_one_of(f, names, READ)))
     if len(others):
@@ -355,6 +360,7 @@ class _ElementNumbering:
         """Number the items of the lists that these micro-operations read."""
         listed = column.listed
         if isinstance(listed, RaggedColumn):  # such a column has only lists of integers
+            # The lists lie end to end in `items`: that of cell n is `offsets[n]:offsets[n + 1]`.
             begin = listed.offsets[cells]
             items = (
                 listed.items
@@ -453,7 +459,10 @@ def split_register_transactions(history: History, initial: Value = None) -> Acce
 
 
 def _swap_null_and_initial(column: Column, initial: str) -> Column:
-    """Exchange null and the initial value among the values of micro-operations."""
+    """Exchange null and the initial value among the values of micro-operations.
+
+    initial: as JSON text. With "0", the values 0, null, 5 become null, 0, 5.
+    """
     if not isinstance(column, TransactionColumn):
         return column
 

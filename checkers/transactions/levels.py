@@ -33,6 +33,17 @@ from splitbrain.core.verdict import Anomaly, Status, Verdict
 Levels = Mapping[str, frozenset[str]]
 """Forbidden anomalies by level, weaker levels first."""
 
+# Most names with a G are cycles of transactions, in which each must precede the next. The next one
+# may have overwritten its write (ww), read its write (wr), or overwritten what it read (rw).
+#
+#     G0                  a cycle of only ww
+#     G1a, G1b            no cycles: a read of an aborted write, or of an intermediate one
+#     G1c                 a cycle of wr, and perhaps ww
+#     G-single-item       a cycle with one rw
+#     G-nonadjacent-item  a cycle with several rw, of which no two are adjacent
+#     G2-item             a cycle with two adjacent rw, such as write skew
+#
+# docs/reference/checkers/transactions.md explains the other names.
 _UNCOMMITTED = frozenset({"G0", "duplicate-elements", "phantom-element"})
 _COMMITTED = _UNCOMMITTED | {
     *("G1a", "G1b", "G1c", "dirty-update", "incompatible-order", "future-read"),
@@ -56,7 +67,8 @@ _BASE_LEVELS: Levels = {
 }
 
 _CYCLE_PREFIXES = ("G", "no-")
-"""Prefixes of the anomalies that get variants with "-process" and "-realtime"."""
+"""Prefixes of the anomalies that get variants with "-process" and "-realtime": the cycles, and
+"no-serial-order" and "no-snapshot-order"."""
 
 
 def _with_orders(base: frozenset[str], *orders: str) -> frozenset[str]:
@@ -279,7 +291,13 @@ def build_anomaly(
 def build_cycle_anomaly(
     history: History, cycle: Cycle, reason: EdgeExplainer, name: str | None = None
 ) -> Anomaly:
-    """Return the anomaly of a cycle. name: defaults to the cycle's own."""
+    """Return the anomaly of a cycle, with a sentence for each of its edges.
+
+    Each `Step` is an edge from the transaction `txn`, a row of the history, to the next one.
+
+    reason: explains the edges that come from reads and writes.
+    name: defaults to the cycle's own.
+    """
     names = transaction_names(step.txn for step in cycle.steps)
     rows = [*names]
 
@@ -287,7 +305,7 @@ def build_cycle_anomaly(
     first = cycle.steps.index(min(cycle.steps, key=lambda step: step.txn))
     steps = [*cycle.steps[first:], *cycle.steps[:first]]
     reasons = tuple(
-        (rows.index(step.txn), _reason(step, names[step.txn], names[after.txn], reason))
+        (rows.index(step.txn), _explain_edge(step, names[step.txn], names[after.txn], reason))
         for step, after in zip(steps, [*steps[1:], steps[0]], strict=True)
     )
     why = _WHY[cycle.name.removesuffix("-process").removesuffix("-realtime")]
@@ -300,7 +318,7 @@ def build_cycle_anomaly(
     )
 
 
-def _reason(step: Step, first: str, second: str, reason: EdgeExplainer) -> str:
+def _explain_edge(step: Step, first: str, second: str, reason: EdgeExplainer) -> str:
     if step.kind == PROCESS:
         return f"the process of {first} continued with {second}"
     if step.kind == REALTIME:

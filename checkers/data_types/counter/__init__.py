@@ -105,7 +105,12 @@ class Counter(HistoryChecker):
         # `is_marked_final` has a flag for each row of the history. It is None if the file does not
         # mark its final reads.
         history, is_marked_final = extract_final_marks(history, evidence)
+
+        # `counters.reads` has the successful reads, and `counters.changes` the changes that may
+        # have taken effect. Both are parallel arrays: the `row` in the history, the number of the
+        # `key`, the moments `begun` and `ended`, and the `value` (minus `start`) or the `amount`.
         counters = extract_counters(history, start)
+        # Reasons keep the verdict from being valid, whereas the notes below only inform.
         reasons = _explain_unchecked_counters(history, counters)
         is_volatile_row = _are_volatile(history, Facts(evidence.facts).persisted_kinds)
 
@@ -145,14 +150,24 @@ class Counter(HistoryChecker):
         return build_verdict([*findings, *repeated_counts], {"reads": read_count}, reasons, notes)
 
 
+def _count_keys(counters: Tally) -> int:
+    """Return the length of an array that is indexed by the numbers of keys."""
+    return int(counters.windows.key.max()) + 1
+
+
 def _check_linearizable(
     history: History, counters: Tally, is_volatile: Booleans, start: int | Fraction
 ) -> tuple[Sequence[Violations], bool]:
-    """Return the violations, and whether some counters could only be checked against bounds."""
+    """Return the violations, and whether some counters could only be checked against bounds.
+
+    Each `Violations` has the name of an anomaly, its cases, and a function that describes a case.
+
+    is_volatile: a flag for each of `counters.reads`.
+    """
     reads = counters.reads
 
     # By key, whether the exact check is impossible: it needs a whole start and steps of +1.
-    is_inexact_key = np.full(int(counters.windows.key.max()) + 1, isinstance(start, Fraction))
+    is_inexact_key = np.full(_count_keys(counters), isinstance(start, Fraction))
     is_inexact_key[counters.changes.key[counters.changes.amount != 1]] = True
     has_inexact_counters = bool(is_inexact_key[reads.key].any())
 
@@ -191,6 +206,9 @@ def _check_eventual(
     """Check counters whose reads may lag: each value must be reachable, and the last reads right.
 
     Also return why the verdict may be unknown.
+
+    For example, after two successful increments by 1, a lagging read may return 0, 1 or 2, but 3
+    is unreachable. A read that is flagged in `must_be_complete` has to return 2.
     """
     reads = counters.reads
 
@@ -245,6 +263,7 @@ def _find_repeated_counts(
     if int(count.min()) < start or int(count.max()) > start + int(changes.amount.sum()):
         return []
 
+    # Sort by key and then by count, so that repeated counts become neighbours.
     order = order_by((rows, count, key))
     repeated = np.flatnonzero((np.diff(key[order]) == 0) & (np.diff(count[order]) == 0))
 
@@ -294,7 +313,7 @@ def _are_last(
         is_in_phase = history.invoke_index[reads.row] > final_index
         return is_in_phase & ~_are_superseded(evidence, history, counters)
 
-    last_change_end = np.zeros(int(counters.windows.key.max()) + 1, np.int64)
+    last_change_end = np.zeros(_count_keys(counters), np.int64)
     np.maximum.at(
         last_change_end, changes.key[changes.took_effect], changes.ended[changes.took_effect]
     )
@@ -319,6 +338,7 @@ def _are_superseded(evidence: Evidence, history: History, counters: Tally) -> Bo
 def _are_last_of_reader(counters: Tally, reader: Integers) -> Booleans:
     """Return each reader's last read of each counter. reader: by read, its session or node."""
     reads = counters.reads
+    # Sort by key, reader and start. A read is the last if the next has another key or reader.
     order = order_by((reads.begun, reader, reads.key))
     is_last = np.ones(len(order), np.bool_)
     is_last[order[:-1]] = (np.diff(reader[order]) != 0) | (np.diff(reads.key[order]) != 0)

@@ -9,8 +9,10 @@ A read within its bounds has seen all changes that had ended before it, and some
 begun. If there are few of the latter, all their sums are tried. In any case, each sum is a multiple
 of the greatest common divisor of all amounts.
 
-A change is an increment or a decrement. All times are moments of
-`KeyWindows`, in which each key has its own range, so one sorted array serves all keys.
+A change is an increment or a decrement. `Reads` and `Changes` are parallel arrays, whose `begun`
+and `ended` are *moments*: times that are shifted so that each key has its own range, or *window*.
+If key 0 has the moments 0 to 99, key 1 has 100 to 199. So one sorted array serves all keys. A
+change with an unknown outcome has `took_effect` false, and ends at the end of its window.
 
 For example, a read returns 5, then an increment by 2 succeeds, and then a second read overlaps with
 a decrement by 1. If there are no other open changes, its bounds are 6 and 7.
@@ -148,6 +150,9 @@ def find_best_earlier_reads(
 ) -> tuple[Integers, Integers]:
     """Return for each read the greatest score of an earlier read of its key, and that read.
 
+    A read is earlier if it ended before the other began. If three reads follow each other with the
+    scores 5, 2 and 7, and `start` is 0, the greatest earlier scores are 0, 5 and 5.
+
     which: the reads that count.
     score: their scores.
     start: the score of the beginning, which is returned with `NO_EARLIER_READ` if no earlier read
@@ -223,6 +228,7 @@ def _add_up_certain_changes(reads: Reads, changes: Changes) -> tuple[Integers, I
     """Return by read the count and the sum of its key's changes that had succeeded before it."""
     by_end = np.flatnonzero(changes.took_effect)
     by_end = by_end[np.argsort(changes.ended[by_end], kind="stable")]
+    # Sorting by moment also sorts by key, so a read's certain changes are `by_end[begin:end]`.
     begin = np.searchsorted(np.sort(changes.key[by_end]), reads.key)
     end = np.searchsorted(changes.ended[by_end], reads.begun)
     sums = np.append(0, np.cumsum(changes.amount[by_end]))
@@ -313,6 +319,10 @@ def find_low_reads(reads: Reads, changes: Changes) -> Iterator[LowRead]:
     increments these are, but time gives each an earliest and a latest position. Taking those with
     the earliest deadline first is optimal: the history is linearizable exactly if this leaves no
     increment after its latest position.
+
+    For example, a read returns 1, two increments then begin and succeed, and a later read returns
+    2. Neither increment can be placed before the first read, and both must be placed before the
+    second. But there is room for only 2 - 1 = 1 of them, so the second read is too low.
     """
     if not len(reads.row):
         return

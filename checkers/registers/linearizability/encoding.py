@@ -6,6 +6,14 @@ constrain nothing, such as failed ones, are left out and counted.
 
 The lists `call` and `return_` hold the start and the end. The end is `PENDING` if the outcome is
 unknown.
+
+For example, a key starts as null, which gets the code 0. A client writes "a" and reads it, and then
+its write of "b" times out:
+
+    kind     WRITE  READ  WRITE
+    call     0      2     4
+    return_  1      3     PENDING
+    value    1      1     2
 """
 
 from __future__ import annotations
@@ -178,6 +186,7 @@ class Encoder:
         return added
 
     def _encode_state(self, state: State) -> int:
+        """Return the code of a state, which is the hashable form that the model gives a value."""
         if state not in self._codes:
             self._codes[state] = len(self._codes)
             if self._is_store:
