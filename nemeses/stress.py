@@ -47,6 +47,7 @@ class StressParameters(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shape(self) -> str:
+        """The resources under stress, such as "cpu+io"; empty if there are none."""
         return "+".join(
             name for name, (parameter, _) in _AMOUNTS_BY_SHAPE.items() if getattr(self, parameter)
         )
@@ -69,11 +70,14 @@ class Stress(UniformFault[StressParameters]):
     facet = "stress"
     unavailable_reason = "this cluster cannot load its hosts"
     shapes = tuple(_AMOUNTS_BY_SHAPE)
+    # The base class injects the fault. It stores the result of `make_instruction` under "burden" in
+    # the resolved fault, and passes it to `testbed.stress.stress` for each node.
     instruction_type = StressLoad
     detail_key = "burden"
     facet_method = "stress"
 
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
+        """Return the fault with a random resource and a random amount of stress."""
         shape = rng.child("what").choice(self.shapes)
         return structs.replace(fault, params=self.random_parameters(rng, shape))
 

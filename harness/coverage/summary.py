@@ -1,4 +1,8 @@
-"""The summary of coverage over many runs, for reports and as JSON."""
+"""The summary of coverage over many runs, for reports and as JSON.
+
+Coverage shows how much the runs have exercised, and so whether more of them are worthwhile.
+`CoverageSummary` counts what the system did, and `Tested` which faults a hunt has tried on it.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,11 @@ import msgspec
 
 
 class NewBehaviour(msgspec.Struct, frozen=True):
-    """A new behaviour. faults, seed: of the first run that showed it."""
+    """A behaviour that no earlier run had shown, with the seed of the run that first did.
+
+    A behaviour is a kind of event, such as a log line or a client error (`what`), together with the
+    kinds of fault that were active then (`faults`).
+    """
 
     what: str
     faults: str
@@ -17,7 +25,10 @@ class NewBehaviour(msgspec.Struct, frozen=True):
 
 
 class GoalReached(msgspec.Struct, frozen=True):
-    """The number of runs that reached a goal, and the lowest of their seeds."""
+    """The number of runs that reached a goal, and the lowest of their seeds.
+
+    A goal is a named state that runs are meant to reach at least once.
+    """
 
     goal: str
     runs: int = 0
@@ -25,7 +36,7 @@ class GoalReached(msgspec.Struct, frozen=True):
 
 
 class CoverageSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """The coverage figures of a campaign."""
+    """The coverage figures of many runs, such as a series of seeds."""
 
     runs: int
     behaviours: int = 0
@@ -64,12 +75,18 @@ class Group(StrEnum):
     """The parts of the table of situations."""
 
     STATE = "state"
+    """A fault meets the system in some state, such as "catching up"."""
     PAIR = "pair"
+    """A fault involves a second fault or another role, as in "with clock skew"."""
     CRASH_POINT = "crash-point"
+    """A node is crashed at a file operation."""
 
 
 class Covered(msgspec.Struct, frozen=True):
-    """How often a situation came about, in runs with a verdict."""
+    """How often a situation came about, in runs with a verdict.
+
+    For example, `Covered("crash", "leader", "idle", 3)` counts three crashes of an idle leader.
+    """
 
     effect: str
     node: str
@@ -84,7 +101,7 @@ class Covered(msgspec.Struct, frozen=True):
             msgspec.structs.force_setattr(self, "group", group)
 
 
-# Values of `Tested.observed`.
+# Values of `Tested.observed`, for "leader" and for "design" (such as an elected leader, or shards).
 REPORTED_LEADER = "as the system reports it"
 UNKNOWN_DESIGN = "not known"
 
@@ -93,6 +110,7 @@ class Tested(msgspec.Struct, frozen=True, kw_only=True):
     """What the hunts of a store have tested on real nodes."""
 
     observed: dict[str, str] = {}
+    """What was learned about the system, in words, such as {"failover": "1.2 s"}."""
     situations: Sequence[Covered] = ()
     failovers: int = 0
     may_have_leader: bool = True

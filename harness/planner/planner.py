@@ -119,6 +119,7 @@ class Planner:
         self._user_scenarios = own_scenarios.draw_scenarios(
             usual, Keyed.of(plans[0].seed), self._knowledge.estimate_times().failover_s
         )
+        # Faults of files cannot be planned until a run has shown where the system keeps its data.
         lacks_files = any(kind.explain_missing_files(self.experience.observed) for kind in kinds)
         self._rotation = Rotation(
             hunt=self._hunt,
@@ -181,6 +182,8 @@ class Planner:
         """Decide on the sort, survey and workload of the next run, and count them as started."""
         rng = Keyed.of(seed, "planner")
         started_runs = self._workloads.runs.total()
+        # A trait is a property of a run, such as the effect of one of its faults, or having only
+        # one node. Those that the runs with a frequent failure share are usually avoided.
         avoided = self._repeats.draw_avoided_traits(rng.child("avoided"))
         profiles = ProfileChooser(
             hunt=self._hunt,
@@ -190,6 +193,7 @@ class Planner:
             may_use_one_node=self._single_node.is_allowed and ONLY_NODE not in avoided,
             is_leaderless=self._knowledge.leaders.decide_design(None).leadership is Leadership.NONE,
         )
+        # The run's number decides its sort: its profile, and whether it is short or has no faults.
         sort = self._rotation.choose_sort(started_runs + 1, profiles)
 
         survey_kind = None
@@ -215,6 +219,7 @@ class Planner:
         )
 
     def _plan_run(self, outline: RunOutline) -> Plan:
+        """Turn an outline into a full plan: its nodes and options, its load, and its faults."""
         plan = vary_plan(self._hunt, outline)
         # An observing run records file operations, and infers the leader and data directories.
         plan = replace(plan, observes=True, data_dirs=self.experience.observed.data_dirs)
@@ -229,6 +234,7 @@ class Planner:
         return self._add_faults(plan, outline, times)
 
     def _fit_load(self, plan: Plan, outline: RunOutline, times: Times) -> Plan:
+        """Set the length and clients of a run. times: estimates, such as that of a failover."""
         hunt = self._hunt
         # A hunt without any faults always sends at the full rate.
         profile = outline.profile if self._has_faults else HEAVY
@@ -250,6 +256,7 @@ class Planner:
         workloads = self._hunt.plans.keys() - self._workloads.unfit.keys()
         kinds = list_allowed_kinds(all_kinds, outline, knowledge, self._single_node, workloads)
         scenario_s = self._costs.estimate_scenario_s(times)
+        # What unfinished runs will probably play counts as tried, so that parallel runs differ.
         expected = self._list_expected_scenarios(scenario_s)
         chosen = draw_faults(
             self._hunt,

@@ -5,6 +5,8 @@ Harm to files shows only when they are read, so disk faults and corruption are f
 Each function appends steps to `writer`, and a run plays them later. `kind` is the kind of fault to
 test, and `who` names the nodes to hit, such as `LEADER`. Injecting a fault returns its id.
 The target `{"same": id}` means the nodes of that fault, and `{"others": id}` the other nodes.
+Given such a target, `inject_and_wait` hits those nodes instead of drawing some for `who`. It waits
+only until the fault takes hold, not until it is healed.
 """
 
 from __future__ import annotations
@@ -53,7 +55,9 @@ def hit_while_serving(writer: StepWriter, kind: FaultKind, who: str) -> None:
         else None
     )
     fault = writer.inject_and_wait(kind, who, params=params)
-    let_react(writer, kind, who, fault)
+    let_react(writer, kind, who, fault)  # wait for a failover, or for some requests
+    # `select_simplest_kinds` returns a list with one kind that crashes nodes at once, or an empty
+    # list if the run has none.
     if kind.effect == DISK and writer.select_simplest_kinds(CRASH):
         _crash_after_disk_fault(writer, fault, who, params)
 
@@ -73,14 +77,16 @@ def _crash_after_disk_fault(
     mistakes of the first, such as appending behind half a record.
     """
     crash = writer.select_simplest_kinds(CRASH)[0]
+    any_who = crash.victims[0]  # a `who` that this kind supports; the target overrides it
     latest_fault = disk_fault
     for _ in range(2):
         heal_and_await_writes(writer, latest_fault)
-        latest_fault = writer.inject_and_wait(crash, crash.victims[0], {"same": latest_fault})
+        latest_fault = writer.inject_and_wait(crash, any_who, {"same": latest_fault})
     if writer.has_peers:
         return
 
-    # A recovery that fails must leave the files so that the next one succeeds.
+    # A recovery that fails must leave the files so that the next one succeeds. So crash the node
+    # again, repeat the disk fault (`writer.kind`) while it is down, and then let it start.
     heal_and_await_writes(writer, latest_fault)
     third_crash = writer.inject_and_wait(crash, who, {"same": latest_fault})
     writer.inject_and_wait(writer.kind, who, {"same": third_crash}, disk_params)

@@ -1,4 +1,11 @@
-"""Builds the part of a hunt's report that says what was observed, tested and left untested."""
+"""Builds the part of a hunt's report that says what was observed, tested and left untested.
+
+The result has three parts. For example:
+
+- observed: a failover takes 1.2 s.
+- situations: a crash of an idle leader came about 3 times.
+- untested: admin commands, with the code that the user would have to add.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +33,17 @@ def summarize_hunt(
 ) -> Tested:
     """Return the account of a hunt.
 
-    unjudged: the workloads without a verdict. unfit: those that the client does not fit, and why.
+    knowledge: what the runs have shown, including those of earlier hunts in the same store.
+    weights: the wanted shares of situations. Here they only serve to list the possible ones.
+    unjudged: the workloads without a verdict.
+    unfit: the workloads that the system's client does not fit, each with the reason.
     """
+    # "Usual" means as the user configured the hunt, before it varies anything for a run. A kind is
+    # a nemesis for the nodes of one role.
     usual = knowledge.usual_experiment
     kinds = knowledge.list_usual_kinds()
-    if not can_exist(usual.plan.node_count, usual.roles).partitions:
+    can_be_partitioned = can_exist(usual.plan.node_count, usual.roles).partitions
+    if not can_be_partitioned:
         kinds = [kind for kind in kinds if kind.effect != PARTITION]
 
     # Every possible situation gets a row, with a count of 0 if it never came about.
@@ -41,6 +54,7 @@ def summarize_hunt(
     ]
     counts = dict.fromkeys(possible, 0) | knowledge.count_by_situation()
 
+    # If the leader is only guessed, what was counted as a failover may have been a mere stall.
     surely_fails_over = knowledge.leaders.judge_failover() is FailsOver.YES
     return Tested(
         observed=dict(_describe_observations(knowledge, kinds)),
@@ -75,6 +89,7 @@ def _describe_leaders(
 ) -> Iterator[tuple[str, str]]:
     """Yield the design (such as "no leader"), how the leader was found, and the failover time."""
     leaders = knowledge.leaders
+    # A survey takes each node of a role down in turn. A system without roles has the role None.
     for role in leaders.list_surveyed_roles():
         label = f"design of {role}" if role else "design"
         design = str(leaders.decide_design(role))

@@ -48,7 +48,9 @@ _EXCUSES = (Action.EXCUSE,)
 """Rules that merely excuse something get the last notes. Rules with any other action get no note:
 if they make a run unknown, the reason for that verdict says what happened."""
 RULE_CELLS = 120
+"""The width, in terminal columns, to which the example of a rule is shortened."""
 NOTABLE_SETUP_S = 5.0
+"""A shorter set-up is not mentioned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +61,12 @@ class Item:
     explanation: str
     notes: Sequence[str] = ()
     happened: Sequence[str] = ()
+    """The events around the anomaly in the reported run, as lines of text."""
     is_accepted: bool = False
     signature: str = ""
     """The signature of a crash. It is shown because the finding's name has only a hash of it."""
     suspect_ids: Sequence[str] = ()
+    """The ids of the faults that probably led to the failure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,9 +85,11 @@ class Overview:
     """The report explains the first item in detail, unless the user has accepted it."""
     checkers: Mapping[str, Status] = field(default_factory=dict)
     facts: Sequence[str] = ()
+    """Short figures, such as "12 faults of 3 kinds". They are not the facts of checkers."""
     warnings: Sequence[str] = ()
     notes: Sequence[str] = ()
     commands: Mapping[str, str] = field(default_factory=dict)
+    """Command lines to suggest, by a label such as "show" or "next"."""
 
 
 def hunt_overview(summary: HuntSummary, store: Path | None, glyphs: Glyphs) -> Overview:
@@ -94,6 +100,7 @@ def hunt_overview(summary: HuntSummary, store: Path | None, glyphs: Glyphs) -> O
         for failure in summary.failures
         if failure.checker and failure.accepted is None
     ]
+    passed_checkers = summary.held
     return Overview(
         status=summary.status,
         headline=findings.findings_text(summary),
@@ -102,7 +109,7 @@ def hunt_overview(summary: HuntSummary, store: Path | None, glyphs: Glyphs) -> O
         reasons=list(_list_hunt_reasons(summary)),
         items=[_finding_item(finding, summary.runs) for finding in summary.by_urgency],
         checkers=dict.fromkeys(failed_checkers, Status.INVALID)
-        | dict.fromkeys(summary.held, Status.VALID),
+        | dict.fromkeys(passed_checkers, Status.VALID),
         facts=[*_hunt_facts(summary), *([] if is_error else [summary.ended_text])],
         warnings=warning_lines(summary, BRIEF_CELLS),
         notes=list(_list_hunt_notes(summary)),
@@ -208,6 +215,7 @@ def _finding_item(finding: HuntedFailure, runs: int) -> Item:
 def _finding_commands(summary: HuntSummary, store: Path, glyphs: Glyphs) -> dict[str, str]:
     """Return the commands for the finding that is explained."""
     finding = next(iter(summary.by_urgency), None)
+    # An entry without a checker is an error, not an anomaly.
     if finding is None or not finding.checker or finding.accepted is not None:
         return {}
     if not (finding.name or finding.stored):  # a command could not refer to it
@@ -253,6 +261,7 @@ def _describe_untested(summary: HuntSummary) -> Iterator[str]:
 
 
 def _unreached_goals(summary: Summary) -> Iterator[str]:
+    """Yield a note if no run reached some goal, a state that runs are meant to reach."""
     if never := summary.coverage.never_reached:
         yield f"no run reached: {', '.join(never)}"
 

@@ -32,6 +32,12 @@ def are_failures_usual(service: Service, outage: Outage) -> bool:
     The healthy system must be likely enough to fail so often in a row. That alone is not
     sufficient, because the errors of a broken node look just like frequent aborts. So the
     operation must also have succeeded since healing, or be one that this node usually refuses.
+
+    For example, a transaction commits after healing, and then the last two of the load abort. If
+    the healthy system aborted every other one, that is usual. Without that commit, it needs a
+    retry.
+
+    service: the run's operations, as arrays such as `started_ns` with one item for each row.
     """
     mostly_fails = _measure_usual_failure_share(service, outage) > 1 / 2
     if legacy.retries_only_reads(service.evidence):
@@ -76,8 +82,14 @@ def _is_proper_refusal(service: Service, kind: str | None, row: int) -> bool:
     Either its function is declared as `may_be_refused`, or the function is undeclared and the
     client returned the refusal with the outcome ok.
     """
-    if kind is None or service.shows_outage[row] or not service.ended_without_client_bug[row]:
+    if kind is None:
         return False
+    # `shows_outage` marks the failures that a healthy system does not give for long, such as a
+    # write that times out. An operation that never ended, or met a bug in the client, has no reply.
+    if service.shows_outage[row] or not service.ended_without_client_bug[row]:
+        return False
+
+    # A function is declared if it is known whether it reads or writes.
     function = service.meanings[kind]
     client_returned_ok = bool(service.is_ok[row])
     return function.may_be_refused and (function.is_declared or client_returned_ok)

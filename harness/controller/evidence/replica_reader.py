@@ -66,7 +66,8 @@ class _Round:
     claims_settled: bool
     """Whether the recovery bound is over, and the system reports no pending work."""
     has_had_time: bool
-    """Whether a replica that is still behind can be blamed for it."""
+    """Whether a replica that is still behind can be blamed for it: `settled_by_s` has passed, or
+    `claims_settled` comes from a system that really checks for pending work."""
 
     @property
     def must_be_current(self) -> bool:
@@ -125,9 +126,16 @@ class ReplicaReader:
     def read_in_rounds(self, catch_up_s: float = 0.0) -> Iterator[float]:
         """Read all nodes again and again, and yield the pauses that the caller has to make.
 
-        The rounds end when the replicas are equal or have diverged, or when time is up, which
-        `_is_time_up` decides. They go on beyond that time only for a lagging replica that may be
-        stuck. One that still changes after `catch_up_end_s` is merely slow, and is not awaited.
+        The result is left in `are_equal`, `has_diverged` and `has_stuck_replica`. How long the
+        rounds go on depends on what they find:
+
+            equal or diverged replicas   they end at once
+            a suspect                    for `bound_s`; also until `settled_by_s`, if the system
+                                         cannot report whether it has settled
+            only lag, or no answer       for `LAG_S`
+
+        In the last two cases, a lagging replica prolongs them until it catches up, is found stuck,
+        or changes after `catch_up_end_s`, which shows that it is merely slow.
 
         catch_up_s: how long to follow a replica that makes progress, if longer than `LAG_S`.
         """
@@ -147,17 +155,21 @@ class ReplicaReader:
             }
 
             old_suspects = suspects
-            suspects = self._compare(nodes, old_suspects)
+            suspects = self._record_comparison(nodes, old_suspects)
             if self.has_diverged or self.are_equal:
                 break
 
             lag.note(self._select_unexcused(nodes), self.now_s())
             if catch_up_end_s is None:
                 catch_up_end_s = self.now_s() + max(catch_up_s, LAG_S * pace)
-            self._mark_stuck(nodes, self._find_stuck(lag, this_round, began_s))
+            stuck = self._find_stuck(lag, this_round, began_s)
+            self.has_stuck_replica = bool(stuck)
+            self._mark_stuck(nodes, stuck)
 
-            stands_still = bool(lag.list_stalled_since(catch_up_end_s))
-            may_prove_stuck = stands_still and not self.has_stuck_replica
+            # Until `catch_up_end_s` this lists every lagging replica, and later only those that
+            # have not changed since then.
+            awaited_replicas = lag.list_stalled_since(catch_up_end_s)
+            may_prove_stuck = bool(awaited_replicas) and not self.has_stuck_replica
             is_time_up = self._is_time_up(this_round, has_suspects=bool(suspects))
             if is_time_up and not may_prove_stuck:
                 break
@@ -179,7 +191,9 @@ class ReplicaReader:
         has_had_time = is_limit_over or (claims_settled and reports_settling(self.system))
         return _Round(waited_s=waited_s, claims_settled=claims_settled, has_had_time=has_had_time)
 
-    def _compare(self, nodes: Mapping[str, NodeReadings], old_suspects: set[str]) -> set[str]:
+    def _record_comparison(
+        self, nodes: Mapping[str, NodeReadings], old_suspects: set[str]
+    ) -> set[str]:
         """Set `are_equal` and `has_diverged`, and return the parts that are suspects now.
 
         A part stays a suspect until its replicas are equal.
@@ -251,7 +265,7 @@ class ReplicaReader:
     def _mark_stuck(
         self, nodes: Mapping[str, NodeReadings], stuck: Sequence[tuple[str, str]]
     ) -> None:
-        self.has_stuck_replica = bool(stuck)
+        """Note in the readings of these replicas for how long they have stood still."""
         for node, part in stuck:
             replicas = nodes[node].replicas
             replicas[part] = msgspec.structs.replace(replicas[part], stuck_s=self.bound_s)

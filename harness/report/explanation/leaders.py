@@ -74,10 +74,14 @@ class _End:
 def terms(
     evidence: Evidence, records: NodeRecords, held: Sequence[FaultLife], exits: Sequence[Event]
 ) -> Sequence[Term]:
-    """Return who led when, in order of time. held: the faults that took hold.
+    """Return who led when, in order of time.
 
     Collect from all sources when a node began to lead (`Term`) and when it stopped (`_End`). Then
     replay these changes in order, keeping the terms that are still open in `current`.
+
+    records: the nodes' traces, with their times converted to the run's clock.
+    held: the faults that took hold.
+    exits: the exits of daemons, which end a term just as a kill does.
     """
     nodes = evidence.expected.nodes if evidence.expected else ()  # older runs do not have them
     possible = can_exist(len(nodes), recorded_roles(evidence.facts))
@@ -132,6 +136,7 @@ def _read_traces(evidence: Evidence, records: NodeRecords) -> Iterator[Term | _E
 def _read_logs(evidence: Evidence, records: NodeRecords) -> Iterator[Term | _End]:
     time = NodeTime(evidence)
     for log in evidence.logs or ():
+        # The timestamps of a log cannot be trusted if a fault has skewed its node's clock.
         if log.node in records.skewed or _BECAME_LEADER.search(log.text) is None:
             continue
         for line in log_lines(log, time):
@@ -151,6 +156,8 @@ def _read_probes(evidence: Evidence, deaths: Sequence[_End]) -> Iterator[Term | 
     The term of a leader that died between two probes ends with its death, not with the first probe.
     """
     previous_leaders = frozenset[str]()
+    # The journal has a note for each probe whose answer was new. `since_ns` is the time of the
+    # probe before it, so the change lies between the two. It is None for the first probe.
     for time_ns, nodes, since_ns in read_leader_notes(evidence.notes):
         span = Span(time_ns if since_ns is None else since_ns, time_ns)
         dead = {

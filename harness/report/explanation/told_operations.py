@@ -64,6 +64,7 @@ def operation_events(account: Account, anomaly: Anomaly) -> Iterator[Event]:
         end_ns = operation.start_ns if operation.end_ns is None else operation.end_ns
         knows_server = account.evidence.knows_servers and operation.outcome is Outcome.OK
         node = operation.node if knows_server else None
+        # A label is a node with its role and its version at that time, such as "n3 (broker)".
         label = partial(account.label, during=(operation.start_ns, end_ns))
         server = node and label(node, account.leaders_at(operation.start_ns, end_ns))
 
@@ -84,7 +85,17 @@ def operation_events(account: Account, anomaly: Anomaly) -> Iterator[Event]:
 
 
 def told_operations(account: Account, anomaly: Anomaly) -> Sequence[Told]:
-    """Return a few operations that show an anomaly; not all need be part of its proof."""
+    """Return a few operations that show an anomaly; not all need be part of its proof.
+
+    The proof is `anomaly.operations`, as the checker gave it. `account` has the whole run, from
+    which further operations may be taken. The first family that fits decides:
+
+        a lost value     its write, the last read with it, and the first read without it
+        an outage        the last success, the first failure, and a typical failure
+        a cycle          its first transactions
+        a causal chain   a write, how a session came to depend on it, and the read that missed it
+        any other        see `_select_from_proof`
+    """
     operations = anomaly.operations
     if not operations:
         return ()
@@ -126,7 +137,8 @@ def _select_from_proof(account: Account, anomaly: Anomaly) -> Sequence[Told]:
     if refused := find_refused_write(account.evidence.history, anomaly):
         return [Told(refused), Told(operations[0])]
 
-    is_missing = severity_of(anomaly.name)[0] in (Severity.LOST, Severity.STALE)
+    severity = severity_of(anomaly.name)[0]
+    is_missing = severity in (Severity.LOST, Severity.STALE)
     if is_missing and (pair := missed_change(operations, account.meanings)):
         return pair
     return _select_first_and_last(anomaly)
@@ -176,7 +188,7 @@ def unknown_outcomes(account: Account, anomaly: Anomaly) -> str:
     if read.argument is not None or read.key is None or read_row >= len(history):
         return ""
 
-    keys = history.key.codes().items
+    keys = history.key.codes().items  # by row, a number that stands for its key
     is_unknown = (history.outcome[:read_row] == INFO_CODE) & (keys[:read_row] == keys[read_row])
     unknown_rows = np.flatnonzero(is_unknown & ~history.is_f(read.f)[:read_row])
     if not len(unknown_rows):

@@ -60,6 +60,8 @@ def guess_checker(history: History, facts: Mapping[str, Value]) -> tuple[Recipe,
     functions = history.functions
     # The arguments of these operations may look like transactions without being any.
     data_type_functions = SETS | BY_OPERATION.keys()
+    # The arguments form a `TransactionColumn` if they are lists of steps, such as [["append", "x",
+    # 1], ["r", "x", null]].
     if isinstance(history.argument, TransactionColumn) and not data_type_functions & set(functions):
         if set(functions) <= {"read", "write"}:
             return ("long-fork", {}), "writes of single keys and reads of groups"
@@ -211,6 +213,7 @@ def _only_reads_registers(history: History) -> bool:
     results = history.result
     if not isinstance(results, TransactionColumn) or '"append"' in results.f.dictionary:
         return False
+    # `scalar` has the value of each step, unless that value is a list.
     return bool(mark_present_rows(results.scalar).any())
 
 
@@ -222,16 +225,23 @@ def _guess_for_transactions(
     If the file does not record when operations ran, also choose a consistency level that does not
     depend on real-time order.
     """
+    # `dictionary` has the distinct names of steps, and `items` has each step's index into it.
     write_codes = [code for code, text in enumerate(column.f.dictionary) if text in _WRITES]
     has_writes = any((column.f.items == code).any() for code in write_codes)
-    if not has_writes and not _only_reads_registers(history):
-        if not Facts(facts).has_real_time:
+    is_on_registers = has_writes or _only_reads_registers(history)
+    has_real_time = Facts(facts).has_real_time
+
+    if not is_on_registers:
+        if not has_real_time:
             return (
                 ("list-append", {"consistency": "serializable"}),
                 "transactions that append, without times",
             )
         return ("list-append", {}), "transactions that append"
-    if not Facts(facts).has_real_time:
+
+    if not has_real_time:
+        # Elle prints transactions without their invocations. Such a file gets the strongest level
+        # that needs no times. Others get "causal", which needs no order of the writes either.
         level = "strong-session-serializable" if Facts(facts).has_only_completions else "causal"
         return ("rw-register", {"consistency": level}), "transactions that write, without times"
     return ("rw-register", {}), "transactions that write"

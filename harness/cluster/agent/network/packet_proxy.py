@@ -2,6 +2,9 @@
 
 It reads each packet from a TUN device, decides what happens to it, and sends it by a raw socket
 through the device that it would have taken. When it dies, the TUN device disappears with it.
+
+The agent (`faults/packets.py`) controls this process through two files. It writes the faults to
+`TABLE`, with a new version number, and waits until the proxy repeats that number in `COUNTS`.
 """
 
 from __future__ import annotations
@@ -104,6 +107,9 @@ class Program:
             family = socket.AF_INET6 if ":" in peer else socket.AF_INET
             packed_peer = socket.inet_pton(family, peer)
             faults = {name: layer[peer] for name, layer in table["layers"].items() if peer in layer}
+            # A layer either has a fault for single packets, or the marker `HOLD`. That keeps back
+            # the first TCP connection that sends data. The peer's `PeerPath` applies all the other
+            # faults.
             holding_layers = [name for name in faults if faults[name] == HOLD]
             self._held_by_peer[packed_peer] = [
                 self._held_by_layer.setdefault(name, HeldConnection()) for name in holding_layers
@@ -131,6 +137,7 @@ class Program:
             if path is None:
                 continue  # a peer that was just removed
             outlet = self._socket_by_peer[packed_peer]
+            # If the packet belongs to a held connection, `keeps` stores it for `_release`.
             if any(held.keeps(packet, outlet) for held in self._held_by_peer[packed_peer]):
                 continue
             now_s = time.monotonic()
@@ -178,9 +185,9 @@ class Program:
         held = {layer: connection.proof for layer, connection in self._held_by_layer.items()}
         report = {
             "number": self._table_number,
-            "lanes": counts,
-            "unsent": self._unsent,
-            "held": held,
+            "lanes": counts,  # by peer
+            "unsent": self._unsent,  # packets that a raw socket refused
+            "held": held,  # by layer, which connection it holds; None if it has none yet
         }
         paths.write_whole(COUNTS, json.dumps(report))
 

@@ -9,6 +9,12 @@ with it. From those results, `find` returns the current servers, however often t
 
 A *holder* is any process that has a socket open. A `record` is what the agent has saved about a
 daemon, such as its port and address.
+
+    the port is held by                 the record gets    `find` returns
+    the server and its workers          nothing            the server
+    a manager, and the server           "managers"         the server
+    a helper for a container            "is_forwarded"     the server in the container
+    a relay to an undeclared server     "obstacle"         nothing
 """
 
 from __future__ import annotations
@@ -169,6 +175,7 @@ def _hands_over(holder: Process, server: Process) -> bool:
     # vectors mean that the server is a plain fork of the holder, and thus one of its workers.
     if read_text(f"/proc/{holder.pid}/auxv") == read_text(f"/proc/{server.pid}/auxv"):
         return False  # forked without exec
+    # A holder that runs its own program again, in the same session, has also started a worker.
     return holder.session != server.session or _program(holder) != _program(server)
 
 
@@ -193,6 +200,7 @@ def _relay_target(
     A relay opens a new connection to the same target for each of our test connections. A target
     does not count if it is a declared daemon, or belongs to the holders' own processes.
     """
+    # This nameless daemon only serves to ask `of_daemon` for all processes of these servers.
     family = processes.Daemon("", servers=tuple(process.pid for process in servers))
 
     def list_outgoing() -> set[Socket]:

@@ -1,7 +1,15 @@
-"""Reads, which bypass the log (thesis 6.4).
+"""Reads, which bypass the log (section 6.4 of Ongaro's thesis on Raft).
 
 A leader answers a read from its own state once a majority has confirmed that it still leads, or at
-once while it has a lease.
+once while it has a lease: a time after the last confirmation in which no other leader can be
+elected. Without a lease, a read goes through these steps:
+
+1. It waits in `new_reads`, since only one batch of reads is confirmed at a time.
+2. It moves to `read_round`, which notes the commit index. The leader starts a new *round*: a number
+   that it sends to its followers, and that they repeat in their replies.
+3. It is answered when a majority has repeated the number, and the noted index is applied.
+
+`self._policy` makes the decisions that a planted bug may replace with wrong ones.
 """
 
 from __future__ import annotations
@@ -34,15 +42,22 @@ class Reads(RaftState):
 
             if not leadership.new_reads:
                 return
-            if not self._policy.commit_is_fresh(self.commit, leadership.begun_at):
+            if not self._has_committed_in_term(leadership):
                 return
             leadership.begin_read_round(self.commit)
+
+    def _has_committed_in_term(self, leadership: Leadership) -> bool:
+        """Return whether the first entry of this leader's term, at `begun_at`, is committed.
+
+        Until then, its commit index may be behind writes that earlier leaders have acknowledged.
+        """
+        return self._policy.commit_is_fresh(self.commit, leadership.begun_at)
 
     def _lease_holds(self, leadership: Leadership) -> bool:
         """Return whether the lease allows reads without a confirmation round (thesis 6.4.1)."""
         return (
             self.options.lease_reads
-            and self._policy.commit_is_fresh(self.commit, leadership.begun_at)
+            and self._has_committed_in_term(leadership)
             and leadership.lease.holds(leadership.confirmed_round(self._majority), self._wall_ns)
         )
 
