@@ -42,11 +42,11 @@ class Reads(RaftState):
 
             if not leadership.new_reads:
                 return
-            if not self._has_committed_in_term(leadership):
+            if not self._is_commit_fresh(leadership):
                 return
             leadership.begin_read_round(self.commit)
 
-    def _has_committed_in_term(self, leadership: Leadership) -> bool:
+    def _is_commit_fresh(self, leadership: Leadership) -> bool:
         """Return whether the first entry of this leader's term, at `begun_at`, is committed.
 
         Until then, its commit index may be behind writes that earlier leaders have acknowledged.
@@ -57,7 +57,7 @@ class Reads(RaftState):
         """Return whether the lease allows reads without a confirmation round (thesis 6.4.1)."""
         return (
             self.options.lease_reads
-            and self._has_committed_in_term(leadership)
+            and self._is_commit_fresh(leadership)
             and leadership.lease.holds(leadership.confirmed_round(self._majority), self._wall_ns)
         )
 
