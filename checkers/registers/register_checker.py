@@ -39,81 +39,19 @@ from splitbrain.core.verdict import Anomaly, Verdict, unknown
 _KEYS_NAMED = 5
 
 
-class RegisterChecker(DataclassChecker):
-    """Base class: selects the registers, and reports reads of values that were never written.
-
-    Subclasses define `_judge`, which adds anomalies, reasons and statistics.
-    """
-
-    needs = frozenset({Need.HISTORY})
-
-    def check(self, evidence: Evidence) -> Verdict:
-        registers = _select(evidence)
-        if isinstance(registers, Verdict):
-            return registers
-        initial = Facts(evidence.facts).initial
-        phrases = Phrases(evidence.origin_ns or 0)
-        return self._check(
-            RegisterHistory(
-                accesses=match_reads(part, initial),
-                initial=initial,
-                phrases=phrases,
-                registers=registers,
-            )
-            for part in self._split_history(registers.history)
-        )
-
-    def _split_history(self, history: History) -> Iterable[History]:
-        """Return the parts to judge one by one. Checkers that judge each key alone may split."""
-        return (history,)
-
-    def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
-        """Judge each part of the history, and combine the findings into one verdict."""
-        findings = AnomalyCollector()
-        stats = dict[str, Value]()
-        read_count = 0
-        session_count = 0
-        has_split_session = False
-        for case in cases:
-            findings.reasons += [*case.registers.reasons, *_describe_ambiguous_reads(case)]
-            _add_unwritten_values(case, findings)
-            try:
-                self._judge(case, findings)
-            except ClocksTooLarge as limit:
-                findings.reasons.append(str(limit))
-
-            read_count += int(case.accesses.reads.sum())
-            has_split_session |= case.accesses.has_split_session
-            session_count = max(session_count, case.accesses.session_count)
-            stats = {**sum_stats(stats, case.stats()), "sessions": session_count}
-
-        require_reads(read_count, findings)
-        if has_split_session:
-            findings.notes.append(
-                "operations of one session overlap: there each process counts as a session"
-            )
-
-        # Deletes were checked as writes of null: show them as deletes again. All parts share
-        # `registers` and `phrases`, so those of the last part will do.
-        anomalies = case.registers.restore_deletes(findings.anomalies, case.phrases)
-        findings.anomalies = [*anomalies]
-        findings.stats |= stats
-        return findings.verdict()
-
-    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
-        raise NotImplementedError
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisterHistory:
     """A history of registers, with each read matched to the write that it read from."""
 
     accesses: Accesses
+    """Arrays by entry. `row` has its row, and `source` the entry whose value it read. `unknown`
+    marks a write whose outcome is unknown, but which took effect, since its value was read."""
     initial: Value
     """The initial value of each key."""
     phrases: Phrases
+    """Puts operations into words, for explanations."""
     registers: RegisterKeys
-    """The selection from the recorded history."""
+    """The part of the history that can be judged, and the `reasons` for leaving out the rest."""
 
     @property
     def history(self) -> History:
@@ -141,6 +79,7 @@ class RegisterHistory:
         return anomaly(name, explanation, map(self.history.__getitem__, proof))
 
     def readers(self, entry: int) -> list[int]:
+        """Return the entries that read the value which this entry wrote."""
         return np.flatnonzero(self.accesses.source == entry).tolist()
 
     def name(self, entry: int) -> str:
@@ -173,13 +112,81 @@ class RegisterHistory:
         }
 
 
+class RegisterChecker(DataclassChecker):
+    """Base class: selects the registers, and reports reads of values that were never written.
+
+    Subclasses define `_judge`, which adds anomalies, reasons and statistics.
+    """
+
+    needs = frozenset({Need.HISTORY})
+
+    def check(self, evidence: Evidence) -> Verdict:
+        registers = _select_checkable_registers(evidence)
+        if isinstance(registers, Verdict):
+            return registers
+        initial = Facts(evidence.facts).initial
+        phrases = Phrases(evidence.origin_ns or 0)
+        return self._check(
+            RegisterHistory(
+                accesses=match_reads(part, initial),
+                initial=initial,
+                phrases=phrases,
+                registers=registers,
+            )
+            for part in self._split_history(registers.history)
+        )
+
+    def _split_history(self, history: History) -> Iterable[History]:
+        """Return the parts to judge one by one. Checkers that judge each key alone may split."""
+        return (history,)
+
+    def _check(self, cases: Iterable[RegisterHistory]) -> Verdict:
+        """Judge each part of the history, and combine the findings into one verdict.
+
+        Without anomalies, any of `findings.reasons` makes the verdict unknown. `notes` do not.
+        """
+        findings = AnomalyCollector()
+        stats = dict[str, Value]()
+        read_count = 0
+        session_count = 0
+        has_split_session = False
+        for case in cases:
+            findings.reasons += [*case.registers.reasons, *_describe_ambiguous_reads(case)]
+            _add_unwritten_values(case, findings)
+            try:
+                self._judge(case, findings)
+            except ClocksTooLarge as limit:  # ordering so many sessions needs too much memory
+                findings.reasons.append(str(limit))
+
+            read_count += int(case.accesses.reads.sum())
+            has_split_session |= case.accesses.has_split_session
+            session_count = max(session_count, case.accesses.session_count)
+            stats = {**sum_stats(stats, case.stats()), "sessions": session_count}
+
+        require_reads(read_count, findings)
+        if has_split_session:
+            findings.notes.append(
+                "operations of one session overlap: there each process counts as a session"
+            )
+
+        # Deletes were checked as writes of null: show them as deletes again. All parts share
+        # `registers` and `phrases`, so those of the last part will do.
+        anomalies = case.registers.restore_deletes(findings.anomalies, case.phrases)
+        findings.anomalies = [*anomalies]
+        findings.stats |= stats
+        return findings.verdict()
+
+    def _judge(self, case: RegisterHistory, findings: AnomalyCollector) -> None:
+        raise NotImplementedError
+
+
 def require_reads(count: int, findings: AnomalyCollector) -> None:
     """Make the verdict unknown if it would be valid although no read was checked."""
     if not (count or findings.reasons or findings.anomalies):
         findings.reasons.append("no read and no compare-and-set was seen that could be wrong")
 
 
-def _select(evidence: Evidence) -> RegisterKeys | Verdict:
+def _select_checkable_registers(evidence: Evidence) -> RegisterKeys | Verdict:
     """Return the registers of a history, or a verdict that says why there are none."""
     history = evidence.history
     initial = Facts(evidence.facts).initial

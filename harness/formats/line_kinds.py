@@ -1,4 +1,4 @@
-"""Recognises lines that differ only in their integers, and determines what these mean.
+"""Speeds up the reading of history files, whose lines mostly differ only in their integers.
 
 The *exact reader* is the slow, general parser of a format. This module lets it read only one line
 of each kind. `extract_integers` splits each line into its integers and the *rest*, and lines with
@@ -34,6 +34,181 @@ from splitbrain.formats.field_names import ReaderState
 from splitbrain.formats.polls import POLL
 from splitbrain.formats.transactions import MICRO_OPERATIONS, TRANSACTION
 from splitbrain.util.digits import PART_BYTES, Letters, digits_in, numbers_at, runs_of
+
+# Step 1: split the lines into their integers and their rests.
+
+# Bytes that never occur in UTF-8 mark an integer, the digits within strings, and removed bytes.
+INTEGER = b"\xff"
+_TO_REMOVE = 0xC0
+_DISGUISED_ZERO = 0xF5  # the other nine digits follow it
+_DIGITS = b"0123456789"
+# A table for `bytes.translate` that turns disguised digits back, and keeps all other bytes.
+_RESTORE_DIGITS = bytes(range(_DISGUISED_ZERO)) + _DIGITS + INTEGER
+
+_MAY_PRECEDE_INTEGER = np.isin(np.arange(256), list(b":[, -"))
+"""Characters that may precede an integer; other digits belong to a string or a float."""
+
+_OPENING_BRACKET = ord("[")
+
+
+@dataclass(frozen=True, slots=True)
+class TextIntegers:
+    """The integers of a text, and its lines without them.
+
+    With # for the byte `INTEGER`, the three lines `a 5`, `b [6,7]` and `a 8` give:
+
+        items     5, 6, 7, 8
+        starts    0, 1, 3, and finally the length 4
+        rests     `a #`, `b [#]`
+        lines     0, 1, 0
+    """
+
+    items: Integers
+    """All integers, without their signs."""
+    starts: Integers
+    """For each `INTEGER` byte, the index in `items` of the first integer that it stands for."""
+    lines: Integers
+    """The index in `rests` of each line."""
+    rests: Sequence[bytes]
+    """The distinct lines, with one byte `INTEGER` for each integer, and one for a whole list."""
+
+
+def extract_integers(text: bytes, between: bytes) -> TextIntegers | None:
+    """Split a text in UTF-8 whose lines all end with a line break.
+
+    between: the separator of integers in a list. Return None if the text begins with a digit, or
+    if an integer in it is too large or has a leading zero.
+    """
+    # Looking up a line that is new gives it the next number.
+    number_by_rest: defaultdict[bytes, int] = defaultdict(itertools.count().__next__)
+    letters = np.frombuffer(text, np.uint8)
+    items = []
+    starts = []
+    lines = []
+    begin = 0
+    item_count = 0
+    while begin < len(text):
+        # Take about `PART_BYTES` at a time, up to the end of a line.
+        line_break = text.find(b"\n", begin + PART_BYTES)
+        end = len(text) if line_break == -1 else line_break + 1
+        part = _split_part(letters[begin:end], between)
+        if part is None:
+            return None
+
+        part_items, part_starts, part_rest = part
+        items.append(part_items)
+        starts.append(part_starts + item_count)
+        rests = io.BytesIO(part_rest)  # it finds line breaks much faster than `split`
+        lines.append(np.fromiter(map(number_by_rest.__getitem__, rests), np.int64))
+        begin = end
+        item_count += len(part_items)
+
+    starts.append(np.array([item_count]))
+    return TextIntegers(
+        items=np.concatenate(items),
+        starts=np.concatenate(starts),
+        lines=np.concatenate(lines),
+        rests=[line[:-1] for line in number_by_rest],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _DigitRuns:
+    """The runs of consecutive digits in a text. Each array has one item for each run."""
+
+    offset_before: Integers
+    """The offset in the text of the letter before the first digit."""
+    last_offset: Integers
+    """The offset of the last digit."""
+    letter_before: Letters
+
+    @classmethod
+    def find(cls, letters: Letters, is_digit: Booleans) -> _DigitRuns:
+        offset_before, last_offset = runs_of(is_digit)
+        return cls(offset_before, last_offset, letters.take(offset_before))
+
+    def __len__(self) -> int:
+        return len(self.last_offset)
+
+    def select(self, mask: Booleans) -> _DigitRuns:
+        return _DigitRuns(
+            self.offset_before[mask], self.last_offset[mask], self.letter_before[mask]
+        )
+
+    def list_digit_offsets(self) -> Integers:
+        return expand_ranges(self.offset_before + 1, self.last_offset - self.offset_before)
+
+
+def _split_part(letters: Letters, between: bytes) -> tuple[Integers, Integers, bytes] | None:
+    """Return `items` and `starts` as in `TextIntegers`, and the text without its integers."""
+    is_digit = digits_in(letters)
+    if is_digit[0]:
+        return None
+
+    runs = _DigitRuns.find(letters, is_digit)
+    rest = letters.copy()
+    is_integer = _MAY_PRECEDE_INTEGER.take(runs.letter_before)
+    if not is_integer.all():
+        # Disguise the digits of strings and floats, so that they are not removed below.
+        other_digits = runs.select(~is_integer).list_digit_offsets()
+        rest[other_digits] += _DISGUISED_ZERO - ord("0")
+        is_digit[other_digits] = False
+        runs = runs.select(is_integer)
+
+    items = numbers_at(letters, is_digit, runs.offset_before, runs.last_offset)
+    if items is None:
+        return None
+    starts = _find_starts(letters, runs, between)
+    return items, starts, _replace_integers(rest, runs, starts, len(between))
+
+
+def _replace_integers(
+    text: Letters, runs: _DigitRuns, starts: Integers, separator_length: int
+) -> bytes:
+    """Return a text with one `INTEGER` byte for each integer or list of them. Overwrites `text`."""
+    offset_before = runs.offset_before
+    has_separators_to_remove = len(starts) < len(runs)
+    if has_separators_to_remove:
+        continues_list = np.ones(len(runs), np.bool_)
+        continues_list[starts] = False
+        separator_ends = np.compress(continues_list, offset_before)
+        for distance in range(separator_length):
+            text[separator_ends - distance] = _TO_REMOVE
+        offset_before = offset_before.take(starts)
+
+    # This sets the first digits, `text[offset_before + 1]`, without a temporary array.
+    text[1:][offset_before] = INTEGER[0]
+    return text.tobytes().translate(None, _DIGITS + bytes([_TO_REMOVE]))
+
+
+def _find_starts(letters: Letters, runs: _DigitRuns, separator: bytes) -> Integers:
+    """Return the indexes of the runs that stand alone or begin a list.
+
+    For `a 5 [6,7] 8` these are 0, 1 and 3, since the 7 continues a list.
+    """
+    # An integer may continue a list if exactly the separator lies between it and the one before.
+    continues_list = runs.letter_before == separator[-1]
+    continues_list[1:] &= runs.offset_before[1:] - runs.last_offset[:-1] == len(separator)
+    continues_list[:1] = False
+    if not continues_list.any():
+        return np.arange(len(runs))
+    for distance, letter in enumerate(reversed(separator[:-1]), start=1):
+        continues_list &= letters.take(runs.offset_before - distance) == letter
+
+    # A sequence of integers is a list only if a bracket precedes its first one.
+    sequence_starts = np.flatnonzero(~continues_list)
+    sequence_lengths = np.diff(sequence_starts, append=len(runs))
+    is_list = runs.letter_before.take(sequence_starts) == _OPENING_BRACKET
+    continues_list &= np.repeat(is_list, sequence_lengths)
+    return np.flatnonzero(~continues_list)
+
+
+def restore_digits(rest: bytes) -> bytes:
+    """Return one of `TextIntegers.rests` with the original digits of its strings and floats."""
+    return rest.translate(_RESTORE_DIGITS)
+
+
+# Step 2: find out what the integers of each rest mean.
 
 ExactLineReader = Callable[[str, ReaderState], Event | None]
 """The exact reader. It returns the event of a line, or None if the line describes the nemesis, and
@@ -113,6 +288,7 @@ def classify_line(line: bytes, read: ExactLineReader, reader_state: ReaderState)
     """Determine the meaning of all lines with one rest.
 
     line: the rest, in which the byte `INTEGER` stands for each integer or list of integers.
+    reader_state: what the exact reader has noted about the file, such as the fields it ignored.
     """
     count = line.count(INTEGER)
     odd = Kind(slot_count=count, is_odd=True)
@@ -122,6 +298,7 @@ def classify_line(line: bytes, read: ExactLineReader, reader_state: ReaderState)
         return odd
 
     text = _insert_markers(line)
+    # Read with a state of its own, so that the markers of an odd line stay out of `reader_state`.
     probed = ReaderState()
     try:
         event = read(text.decode(), probed)
@@ -185,6 +362,7 @@ def _is_supported_piece(piece: Piece) -> bool:
 
 
 def _locate_piece(item: Value) -> Piece:
+    """Return an `InnerList` for [marker], a `Position` for a marker, and else the item itself."""
     match item:
         case [inner] if (position := _decode_marker(inner)) and position.sign > 0:
             return InnerList(position.number)
@@ -243,6 +421,7 @@ def _locate_transaction(value: Value) -> tuple[Micro, ...] | None:
 
 
 def _locate_micro(f: int, key: Position, value: Value) -> Micro | None:
+    """Return a micro-operation whose value is null, a marker, [] or [marker]; otherwise None."""
     if value is None:
         return Micro(f, key)
     if position := _decode_marker(value):
@@ -253,169 +432,3 @@ def _locate_micro(f: int, key: Position, value: Value) -> Micro | None:
         case [item] if (position := _decode_marker(item)) and position.sign > 0:
             return Micro(f, key, listed=position, is_list=True)
     return None
-
-
-# Bytes that never occur in UTF-8 mark an integer, the digits within strings, and removed bytes.
-INTEGER = b"\xff"
-_TO_REMOVE = 0xC0
-_DISGUISED_ZERO = 0xF5  # the other nine digits follow it
-_DIGITS = b"0123456789"
-# A table for `bytes.translate` that turns disguised digits back, and keeps all other bytes.
-_RESTORE_DIGITS = bytes(range(_DISGUISED_ZERO)) + _DIGITS + INTEGER
-
-_MAY_PRECEDE_INTEGER = np.isin(np.arange(256), list(b":[, -"))
-"""Characters that may precede an integer; other digits belong to a string or a float."""
-
-_OPENING_BRACKET = ord("[")
-
-
-@dataclass(frozen=True, slots=True)
-class TextIntegers:
-    """The integers of a text, and its lines without them.
-
-    With # for the byte `INTEGER`, the three lines `a 5`, `b [6,7]` and `a 8` give:
-
-        items     5, 6, 7, 8
-        starts    0, 1, 3, and finally the length 4
-        rests     `a #`, `b [#]`
-        lines     0, 1, 0
-    """
-
-    items: Integers
-    """All integers, without their signs."""
-    starts: Integers
-    """For each `INTEGER` byte, the index in `items` of the first integer that it stands for."""
-    lines: Integers
-    """The index in `rests` of each line."""
-    rests: Sequence[bytes]
-    """The distinct lines, with one byte `INTEGER` for each integer, and one for a whole list."""
-
-
-def extract_integers(text: bytes, between: bytes) -> TextIntegers | None:
-    """Split a text in UTF-8 whose lines all end with a line break.
-
-    between: the separator of integers in a list. Return None if the text begins with a digit, or
-    if an integer in it is too large or has a leading zero.
-    """
-    # Looking up a line that is new gives it the next number.
-    number_by_rest: defaultdict[bytes, int] = defaultdict(itertools.count().__next__)
-    letters = np.frombuffer(text, np.uint8)
-    items = []
-    starts = []
-    lines = []
-    begin = 0
-    item_count = 0
-    while begin < len(text):
-        line_break = text.find(b"\n", begin + PART_BYTES)
-        end = len(text) if line_break == -1 else line_break + 1
-        part = _split_part(letters[begin:end], between)
-        if part is None:
-            return None
-
-        part_items, part_starts, part_rest = part
-        items.append(part_items)
-        starts.append(part_starts + item_count)
-        rests = io.BytesIO(part_rest)  # it finds line breaks much faster than `split`
-        lines.append(np.fromiter(map(number_by_rest.__getitem__, rests), np.int64))
-        begin = end
-        item_count += len(part_items)
-
-    starts.append(np.array([item_count]))
-    return TextIntegers(
-        items=np.concatenate(items),
-        starts=np.concatenate(starts),
-        lines=np.concatenate(lines),
-        rests=[line[:-1] for line in number_by_rest],
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class _DigitRuns:
-    """The runs of consecutive digits in a text. Each array has one item for each run."""
-
-    offset_before: Integers
-    """The offset in the text of the letter before the first digit."""
-    last_offset: Integers
-    """The offset of the last digit."""
-    letter_before: Letters
-
-    @classmethod
-    def find(cls, letters: Letters, is_digit: Booleans) -> _DigitRuns:
-        offset_before, last_offset = runs_of(is_digit)
-        return cls(offset_before, last_offset, letters.take(offset_before))
-
-    def __len__(self) -> int:
-        return len(self.last_offset)
-
-    def select(self, mask: Booleans) -> _DigitRuns:
-        return _DigitRuns(
-            self.offset_before[mask], self.last_offset[mask], self.letter_before[mask]
-        )
-
-    def list_digit_offsets(self) -> Integers:
-        return expand_ranges(self.offset_before + 1, self.last_offset - self.offset_before)
-
-
-def _split_part(letters: Letters, between: bytes) -> tuple[Integers, Integers, bytes] | None:
-    """Return `items` and `starts` as in `TextIntegers`, and the text without its integers."""
-    is_digit = digits_in(letters)
-    if is_digit[0]:
-        return None
-
-    runs = _DigitRuns.find(letters, is_digit)
-    rest = letters.copy()
-    is_integer = _MAY_PRECEDE_INTEGER.take(runs.letter_before)
-    if not is_integer.all():
-        # Disguise the digits of strings and floats, so that they are not removed below.
-        other_digits = runs.select(~is_integer).list_digit_offsets()
-        rest[other_digits] += _DISGUISED_ZERO - ord("0")
-        is_digit[other_digits] = False
-        runs = runs.select(is_integer)
-
-    items = numbers_at(letters, is_digit, runs.offset_before, runs.last_offset)
-    if items is None:
-        return None
-    starts = _find_starts(letters, runs, between)
-    return items, starts, _replace_integers(rest, runs, starts, len(between))
-
-
-def _replace_integers(
-    text: Letters, runs: _DigitRuns, starts: Integers, separator_length: int
-) -> bytes:
-    """Return a text with one `INTEGER` byte for each integer or list of them. Overwrites `text`."""
-    offset_before = runs.offset_before
-    if len(starts) < len(runs):
-        continues_list = np.ones(len(runs), np.bool_)
-        continues_list[starts] = False
-        separator_ends = np.compress(continues_list, offset_before)
-        for distance in range(separator_length):
-            text[separator_ends - distance] = _TO_REMOVE
-        offset_before = offset_before.take(starts)
-
-    # This sets the first digits, `text[offset_before + 1]`, without a temporary array.
-    text[1:][offset_before] = INTEGER[0]
-    return text.tobytes().translate(None, _DIGITS + bytes([_TO_REMOVE]))
-
-
-def _find_starts(letters: Letters, runs: _DigitRuns, separator: bytes) -> Integers:
-    """Return the indexes of the runs that stand alone or begin a list."""
-    # An integer may continue a list if exactly the separator lies between it and the one before.
-    continues_list = runs.letter_before == separator[-1]
-    continues_list[1:] &= runs.offset_before[1:] - runs.last_offset[:-1] == len(separator)
-    continues_list[:1] = False
-    if not continues_list.any():
-        return np.arange(len(runs))
-    for distance, letter in enumerate(reversed(separator[:-1]), start=1):
-        continues_list &= letters.take(runs.offset_before - distance) == letter
-
-    # A sequence of integers is a list only if a bracket precedes its first one.
-    sequence_starts = np.flatnonzero(~continues_list)
-    sequence_lengths = np.diff(sequence_starts, append=len(runs))
-    is_list = runs.letter_before.take(sequence_starts) == _OPENING_BRACKET
-    continues_list &= np.repeat(is_list, sequence_lengths)
-    return np.flatnonzero(~continues_list)
-
-
-def restore_digits(rest: bytes) -> bytes:
-    """Return one of `TextIntegers.rests` with the original digits of its strings and floats."""
-    return rest.translate(_RESTORE_DIGITS)
