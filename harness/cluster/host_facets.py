@@ -3,6 +3,9 @@
 Each fault is a layer. The facet remembers what each layer does to each node, so that it can heal
 the layer, or apply it again after a reboot. A node answers with a *proof*: the evidence that the
 fault took hold.
+
+`ask` sends a command to a node's agent. `on_nodes` calls a function for several nodes in parallel,
+and returns the results by node.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ class HostFacet(ABC, Generic[T]):
         self._host = host
         self._addresses = addresses
         self._layers: Layers[str, T] = Layers()
+        """The active faults. `_layers.on(node)` maps each layer to what it does to that node."""
         self._lock = threading.RLock()
 
     def apply_layer(self, layer: str, by_node: Mapping[str, T]) -> dict[str, Any]:
@@ -146,6 +150,7 @@ class AgentDisks(HostFacet[DiskFault]):
     def _fail(self, node: str, layer: str, *, required: bool) -> Value:
         """Apply a layer. required: whether it is an error if the node has no data folder yet."""
         fault_by_layer = self._layers.on(node)
+        # The agent's test write is slowed by all of the node's faults, so allow for their sum.
         slow_ms = sum(fault.slow_ms for fault in fault_by_layer.values() if not fault.hangs)
         limit_s = _DISK_MARGIN_S + _PROBE_STEPS * slow_ms / 1000
         fault: dict[str, Value] = {
@@ -176,6 +181,7 @@ class AgentDataFiles(HostFacet[Mapping[str, Value]]):
         return ask(self._host(node), "write-back", {"seed": f"{seed} {node}"})
 
     def wipe(self, node: str, kept: Sequence[str]) -> Value:
+        """Delete a node's data files, except those that match a pattern in `kept`."""
         return ask(self._host(node), "wipe", {"kept": [*kept]})
 
     def _apply(self, node: str, layer: str) -> Value:
@@ -183,7 +189,7 @@ class AgentDataFiles(HostFacet[Mapping[str, Value]]):
 
 
 class AgentResets(HostFacet[Mapping[str, Value]]):
-    """The `resets` facet: firewall rules that change replies."""
+    """The `resets` facet: firewall rules that turn a daemon's replies into TCP resets."""
 
     kind = "reset"
 
@@ -191,6 +197,7 @@ class AgentResets(HostFacet[Mapping[str, Value]]):
         return self._reason("reset-reason")
 
     def reset(self, layer: str, nodes: Sequence[str], every: int, *, spares_nodes: bool) -> Value:
+        """Reset one in `every` replies. With `spares_nodes`, only replies to clients are hit."""
         spared: Value = [*self._addresses.values()] if spares_nodes else []
         wanted: dict[str, Value] = {"every": every, "spared": spared}
         return self.apply_layer(layer, dict.fromkeys(nodes, wanted))

@@ -75,7 +75,12 @@ class Finding:
 
     Its names consist of its worst anomaly and a tag. `name` uses only what is certain
     (`certain_tag`), as in "stale-read". `variant_name` also has the suspected trigger (`tag`), as
-    in "stale-read-outage".
+    in "stale-read-outage". A crash is tagged by a hash of its *signature*, the text that identifies
+    it. A finding that a known or accepted one explains takes that one's name.
+
+        stale reads, whose trigger "outage" is    name                 variant_name
+        only suspected                            stale-read           stale-read-outage
+        confirmed by an experiment                stale-read-outage    stale-read-outage
     """
 
     occurrences: list[Occurrence]
@@ -97,8 +102,9 @@ class Finding:
     claim: Path | None = None
     """The folder about it for the maintainers of the system."""
     happened: Sequence[str] = ()
+    """The events that led to the anomaly in the reported run; set at the end of the hunt."""
     clues: Clues = field(default_factory=Clues)
-    """`happened` and `clues` describe the reported run, and are set at the end of the hunt."""
+    """That run's unusual log lines and damaged files; set at the same time."""
 
     @property
     def known_as(self) -> str | None:
@@ -155,6 +161,7 @@ class Finding:
         return self._name_with(self.tag)
 
     def _name_with(self, tag: str) -> str:
+        """Join the words of the worst anomaly and a tag by hyphens, unless the finding is known."""
         return self.known_as or "-".join(re.findall(r"\w+", f"{self.symptoms[0].anomaly} {tag}"))
 
     @property
@@ -231,7 +238,8 @@ class Finding:
         """
         triggers = [self.triggers[0]]
         for occurrence in self.occurrences:
-            if not {Trigger.ANY, *occurrence.incident.triggers}.intersection(triggers):
+            is_listed = any(trigger in triggers for trigger in occurrence.incident.triggers)
+            if not is_listed and Trigger.ANY not in triggers:
                 triggers.append(occurrence.incident.triggers[0])
         return triggers
 
@@ -390,6 +398,11 @@ class Findings:
         return summaries
 
     def _find_best_match(self, finding: Finding) -> Finding | None:
+        """Return another finding with the same cause, if there is one.
+
+        Prefer one that shares a distinctive symptom, and then one that has the likeliest trigger.
+        """
+
         def rank_match(other: Finding) -> tuple[bool, bool]:
             return share_distinctive_symptom(finding, other), finding.triggers[0] in other.triggers
 
@@ -439,6 +452,7 @@ def _adds_nothing(milder: Finding, worse: Finding) -> bool:
     """
     if milder.shrink_result is not None or imply_different_causes(milder.triggers, worse.triggers):
         return False
+    # Without signatures, two symptoms are alike if both are outages, or if neither is.
     if milder.signature or not milder.symptoms[0].is_like(worse.symptoms[0]):
         return False  # crashes and outages have many causes besides wrong data
     return set(milder.symptoms) < set(worse.symptoms)

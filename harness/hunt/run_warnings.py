@@ -1,4 +1,9 @@
-"""Gathers the warnings and rare errors of a hunt's runs, since nobody opens a valid run."""
+"""Gathers the warnings and rare errors of a hunt's runs, since nobody opens a valid run.
+
+Each warning gets a name, which decides its place in the hunt's report. Usually that is the name of
+the rule that gave it. A warning without a rule is only a text, and is recognised by a phrase that
+is imported from the module that writes it.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,7 @@ from splitbrain.service.raising_clients import MOSTLY_RAISED
 from splitbrain.store.summary_file import RARE_ERROR, WarningGroup
 from splitbrain.verdicts.warnings import PROVED_NOTHING, RETURNED_FALSE
 
-_RULES = (
+_REPEATED_RULES = (
     Rule.REPORTED_DAMAGE,
     Rule.RESTARTED_DAEMON,
     Rule.ENDED_DAEMON,
@@ -30,16 +35,24 @@ _RULES = (
 """The rules whose warnings a hunt repeats, the gravest first. Most others only say that one run
 tested little, which the next makes up for."""
 _UNCHECKED_OUTAGE = "undeclared-tolerates"
+"""Healthy nodes did not serve during a fault, but the system does not declare that they must."""
 _UNPROVED_FAILOVER = "unproved-failover"
+"""Any other such outage that was no proof against the system."""
 _PHRASES_BY_NAME = {
     _UNCHECKED_OUTAGE: DECLARE_TOLERATES,
     "raising-client": MOSTLY_RAISED,
     "unproved-nemesis": PROVED_NOTHING,
     "false-for-refusal": RETURNED_FALSE,
 }
-"""Warnings about the user's code have no rule, so each is recognised by a phrase in its text."""
-_NAMES = dict.fromkeys(
-    (_UNCHECKED_OUTAGE, _UNPROVED_FAILOVER, *map(str, _RULES), *_PHRASES_BY_NAME, RARE_ERROR)
+"""The warnings about the user's code, each with the phrase by which it is recognised."""
+_NAMES_BY_IMPORTANCE = dict.fromkeys(
+    (
+        _UNCHECKED_OUTAGE,
+        _UNPROVED_FAILOVER,
+        *map(str, _REPEATED_RULES),
+        *_PHRASES_BY_NAME,
+        RARE_ERROR,
+    )
 )
 """The names of all warnings, as an ordered set. The most important come first, because the report
 may not have room for all. A name that is listed twice keeps its first position."""
@@ -53,7 +66,7 @@ class RunWarnings:
     """The warnings so far; those that differ only in numbers are one."""
 
     _groups_by_name: dict[str, dict[str, WarningGroup]] = field(default_factory=dict)
-    """The groups by their entry in `_NAMES`, and then by their text without numbers."""
+    """The groups by the name of their warning, and then by their text without numbers."""
 
     def record_run(self, run: RunResult, seed: int, path: str | None) -> None:
         """Add the warnings of a run. path: where it is stored."""
@@ -79,7 +92,7 @@ class RunWarnings:
     def groups(self) -> Sequence[WarningGroup]:
         """Return the warnings by the gravity of their rule, and within a rule the rarest first."""
         ordered: list[WarningGroup] = []
-        for name in _NAMES:
+        for name in _NAMES_BY_IMPORTANCE:
             groups = self._groups_by_name.get(name, {}).values()
             ordered += sorted(groups, key=lambda group: len(group.seeds))
         return ordered
@@ -91,7 +104,10 @@ def _find_warnings(run: RunResult) -> Iterator[tuple[str, str]]:
         yield from ((name, text) for text in run.warnings if phrase in text)
 
     for verdict in run.verdicts.values():
-        yield from ((record.rule, record.text) for record in verdict.rules if record.rule in _NAMES)
+        for record in verdict.rules:
+            if record.rule in _NAMES_BY_IMPORTANCE:
+                yield record.rule, record.text
+
         # Warnings about an outage during a failover have no rule either, and are recognised by the
         # phrase `WHILE_ONLY`. Those that also ask the user to declare `tolerates` were already
         # yielded above.

@@ -53,6 +53,7 @@ class Knowledge:
         self._file = file
         self.experience = Experience.read(file)
         self.leaders = Leaders(usual, self.experience)
+        """Decides on each role's design, and knows whether the system reports its leader."""
         self.crash_points = CrashPoints()
         self.earlier_situation_count = self.experience.count_by_situation().total()
         """How many situations came about in earlier hunts."""
@@ -71,7 +72,7 @@ class Knowledge:
         covered = self._add_scenarios(result, situation_by_name)
         self.crash_points.add_file_operations(result)
         if not self._was_reduced_to_one_node(result):
-            self.unsupported_kinds |= result.played.left_out
+            self.unsupported_kinds |= result.played.left_out  # what the cluster could not inject
         for kind, effects in result.effects.items():
             self._effects[kind] = effects.union(self._effects.get(kind, ()))
 
@@ -82,7 +83,11 @@ class Knowledge:
     def _add_scenarios(
         self, result: TrialResult, situation_by_name: Mapping[str, Situation]
     ) -> list[Situation]:
-        """Learn from each scenario that a run has played. Return the situations that it covered."""
+        """Learn from each scenario that a run has played. Return the situations that it covered.
+
+        Each scenario aims at one situation. That is *covered* if it came about, as
+        `played.took_hold` says for each scenario that began, and if the run has a verdict.
+        """
         has_verdict = result.status is not Status.UNKNOWN
         covered = []
         missed_kinds = set[str]()
@@ -96,9 +101,10 @@ class Knowledge:
                 missed_kinds.update(step.kind for step in scenario.injects)
 
             if situation.state is State.SURVEY and took_hold:
+                # `service_without` says for each node how the system served while it was down.
                 design = infer_design(result.played.service_without)
                 self.experience.add_survey(situation.role, design)
-            elif situation.state is State.AT_FILE:
+            elif situation.state is State.AT_FILE:  # a crash at a file operation
                 point = CrashPoint(situation.role, operation_name=situation.other)
                 if took_hold:
                     self.crash_points.add_firing(point)
@@ -116,6 +122,7 @@ class Knowledge:
         """Count the covered situations, corrected by what is now known about the design.
 
         For example, in a system without a leader, a fault for "the leader" hit an ordinary node.
+        Two fields of a situation may change: `who` was hit, and in which `state` they were.
         """
         counts: Counter[Situation] = Counter()
         designs = {
@@ -146,6 +153,7 @@ class Knowledge:
         return bool(self.experience.observed.data_dirs) or self.experience.has_tested_faults
 
     def list_usual_kinds(self) -> list[FaultKind]:
+        """Return the kinds of fault of the user's own plan, whether or not they can take hold."""
         return self.list_kinds_for_plan(
             self.usual_experiment.plan, self.estimate_times().failover_s
         )
@@ -161,7 +169,8 @@ class Knowledge:
         # A trap is useless if file operations were seen, but none of them is left for its role.
         if kind.is_trap and observed.file_operations and not kind.operations:
             return False
-        return not kind.explain_missing_files(observed)
+        lacks_needed_files = bool(kind.explain_missing_files(observed))
+        return not lacks_needed_files
 
     def explain_obstacle(self, kinds_of_nemesis: Sequence[FaultKind]) -> str | None:
         """Return which condition of `may_take_hold` a nemesis fails, in words; None if none."""

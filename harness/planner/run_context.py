@@ -22,11 +22,17 @@ class RunContext:
     kinds: Sequence[FaultKind]
     """The kinds of fault that the run may use."""
     times: Times
+    """How long the system takes to fail over, restart and recover."""
     profile: Profile
+    """What the run's clients do, such as only writing, and which faults go with that."""
     weights: Weights
+    """How the hunt divides its time among situations and sorts of runs."""
     rng: Keyed
+    """The seeded source of random choices."""
     may_end_with_power_cut: bool
+    """False in a workload's first run, where the lost data would hide other failures."""
     load_s: float = 0.0
+    """The length of the load."""
     has_peers: bool = True
     """Whether the system usually has several nodes, even if this run has one."""
     knows_files: bool = True
@@ -44,9 +50,12 @@ class RunContext:
         return any(kind.effect == CORRUPTION for kind in self.kinds)
 
     def list_file_operations(self, situation: Situation) -> Sequence[FileOperation]:
-        """Return the file operations with the name `situation.other`.
+        """Return the file operations at which a situation crashes a node, such as "write wal-*".
 
         There can be several, since different daemons may have an operation of the same name.
+
+        situation: a crash point, which has the operation's name in its field `other`. The run must
+            have a *trap* for its role: a kind of fault that crashes a node at a file operation.
         """
-        kind = next(kind for kind in self.kinds if kind.is_trap and kind.role == situation.role)
-        return [operation for operation in kind.operations if operation.name == situation.other]
+        trap = next(kind for kind in self.kinds if kind.is_trap and kind.role == situation.role)
+        return [operation for operation in trap.operations if operation.name == situation.other]

@@ -1,10 +1,7 @@
-"""The steps that inject one kind of fault several times, with a recovery after each.
+"""Writes the scenarios of a hunt that inject one kind of fault repeatedly, with recoveries between.
 
-Each function appends steps to `writer`, and a run plays them later. `kind` is the kind of fault to
-test, and `who` names the nodes to hit, such as `LEADER`. Injecting a fault returns its id.
-
-With `params={}`, a fault has its default parameters, which take a node out altogether. Where a node
-is named as the target, any `who` that the kind supports will do, such as `kind.victims[0]`.
+Each function only appends steps to `writer`, and a run plays them later. `kind` is the kind of
+fault to test, and `who` says which nodes to hit, such as the leader.
 """
 
 from __future__ import annotations
@@ -29,10 +26,10 @@ that an earlier recovery has left."""
 def crash_repeatedly(writer: StepWriter, kind: FaultKind, who: str) -> None:
     """Crash several times, each time as soon as the system works again."""
     for _ in range(writer.next_rng().choice(REPETITIONS)):
-        writer.heal_and_wait(writer.inject_and_wait(kind, who))
-        writer.steps.append(AwaitWrites(1, writer.times.failover_limit_s))
-        writer.steps.append(AwaitRecovery())
-        writer.sleep(*INSTANT)
+        fault = writer.inject_and_wait(kind, who)
+        writer.heal_and_wait(fault)
+        _await_service(writer, writes=1, within_s=writer.times.failover_limit_s)
+        writer.sleep(*INSTANT)  # a random fraction of a second
 
 
 def survey(writer: StepWriter, kind: FaultKind, _who: str) -> None:
@@ -42,21 +39,33 @@ def survey(writer: StepWriter, kind: FaultKind, _who: str) -> None:
     """
     bound_s = writer.times.recovery_bound_s
     for node in kind.context.nodes:
-        writer.steps.append(AwaitWrites(SOME_WRITES, bound_s))
-        writer.steps.append(AwaitRecovery())
+        _await_service(writer, writes=SOME_WRITES, within_s=bound_s)
         writer.steps.append(Sleep(SOME_REQUESTS.most_s))  # the previous node has to rejoin
-        fault = writer.inject_and_wait(kind, kind.victims[0], [node], params={})
-        writer.steps.append(ProbeOutage(fault, bound_s))
+        fault = _take_node_out(writer, kind, node)
+        writer.steps.append(ProbeOutage(fault, bound_s))  # records how the others serve
         writer.steps.append(Heal(fault, bound_s))
 
 
 def hit_each_in_turn(writer: StepWriter, kind: FaultKind, _who: str) -> None:
     """Take each node away in turn. That exposes a replica that only seems to take part."""
     for node in writer.next_rng().shuffled(kind.context.nodes):
-        fault = writer.inject_and_wait(kind, kind.victims[0], [node], params={})
+        fault = _take_node_out(writer, kind, node)
         # Leave the clients time to try each kind of operation.
         writer.steps.append(Sleep(SOME_REQUESTS.least_s))
-        writer.steps.append(AwaitQuorum())
+        writer.steps.append(AwaitQuorum())  # until the remaining nodes serve
         writer.steps.append(Heal(fault, writer.times.recovery_bound_s))
-        writer.steps.append(AwaitWrites(SOME_WRITES, writer.times.failover_limit_s))
-        writer.steps.append(AwaitRecovery())
+        _await_service(writer, writes=SOME_WRITES, within_s=writer.times.failover_limit_s)
+
+
+def _take_node_out(writer: StepWriter, kind: FaultKind, node: str) -> str:
+    """Add steps that inject a fault into one node, and return the fault's id."""
+    # The target overrides `who`, so any value that the kind supports will do.
+    who = kind.victims[0]
+    # Empty parameters select the defaults, which take a node out altogether.
+    return writer.inject_and_wait(kind, who, target=[node], params={})
+
+
+def _await_service(writer: StepWriter, *, writes: int, within_s: float) -> None:
+    """Add steps that wait for some successful writes, and then for each kind of operation."""
+    writer.steps.append(AwaitWrites(writes, within_s))
+    writer.steps.append(AwaitRecovery())

@@ -60,7 +60,7 @@ def entry_of(finding: HuntedFailure, runs: int) -> Entry:
     if finding.accepted is not None:
         return Entry(f"{title}, accepted", [finding.accepted], None, is_accepted=True)
     # The count may include runs that had only a related anomaly, not the one in the title.
-    if count > 1 and _other_names(finding):
+    if count > 1 and _find_other_anomalies(finding):
         title += ", counting related anomalies"
 
     if _is_known(finding):
@@ -69,7 +69,7 @@ def entry_of(finding: HuntedFailure, runs: int) -> Entry:
     path = next(iter(finding.stored.values()), None)
     command = None if path is None else command_to_repeat(Path(path))
     sections = [*evidence_sections(finding.happened, finding.clues)]
-    return Entry(title, [*_lines(finding)] if finding.checker else [], command, sections)
+    return Entry(title, [*_describe_finding(finding)] if finding.checker else [], command, sections)
 
 
 def _is_known(finding: HuntedFailure) -> bool:
@@ -77,27 +77,28 @@ def _is_known(finding: HuntedFailure) -> bool:
     return finding.finding is not None
 
 
-def _lines(finding: HuntedFailure) -> Iterator[str]:
+def _describe_finding(finding: HuntedFailure) -> Iterator[str]:
+    """Yield the lines below a finding's title: its proof, its cause, and its other symptoms."""
     explanation = finding.explanation or next(iter(finding.reasons.values()), "")
     yield f"{finding.failure}: {explanation}".removesuffix(": ")
     if finding.known_finding is not None:
         yield describe_cause(finding.known_finding)
-    yield from _fault_lines(finding)
+    yield from _describe_needed_faults(finding)
     yield from _describe_shrinking(finding)
-    # An outage needs no signature, since its explanation already quotes the crash and its frames.
+    # A signature identifies a crash. The explanation of an outage already quotes that crash.
     if finding.anomaly not in OUTAGES:
         yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
-    if other_names := _other_names(finding):
+    if other_names := _find_other_anomalies(finding):
         worst_first = sorted(other_names, key=lambda name: (severity_of(name), name))
         yield f"also seen as {first_few(worst_first)}"
 
 
-def _other_names(finding: HuntedFailure) -> set[str]:
+def _find_other_anomalies(finding: HuntedFailure) -> set[str]:
     """Return the names of the other anomalies that were grouped into a finding."""
     return {Failure.parse(text).anomaly for text in finding.also} - {finding.anomaly}
 
 
-def _fault_lines(finding: HuntedFailure) -> Iterator[str]:
+def _describe_needed_faults(finding: HuntedFailure) -> Iterator[str]:
     """Yield which faults a finding needs or is suspected to need.
 
     `needs` is what shrinking has tested, while `suspects` are guesses. The first lines are about
@@ -107,7 +108,7 @@ def _fault_lines(finding: HuntedFailure) -> Iterator[str]:
         yield str(finding.needs)
     elif finding.suspects:
         yield f"{SUSPECTS}: {', '.join(map(str, finding.suspects))}"
-    elif finding.triggers:
+    elif finding.triggers:  # its cause was looked for, but no fault is suspected
         yield "no fault came before it"
 
     other_variants = finding.variants[1:]
@@ -137,7 +138,11 @@ def first_few(names: Sequence[str]) -> str:
 
 
 def coverage_lines(summary: HuntSummary) -> Iterator[str]:
-    """Yield the few lines that stand for the tables of coverage."""
+    """Yield the few lines that stand for the tables of coverage.
+
+    Hunts on real nodes count situations, in `summary.tested`. Without that, *behaviours* are shown:
+    events, each with the faults that were active. *Goals* are events that some run should reach.
+    """
     coverage = summary.coverage
     tested = summary.tested
     if summary.held:
@@ -163,6 +168,7 @@ def design_lines(summary: HuntSummary) -> Iterator[str]:
     """
     if summary.tested is None or not (summary.tested.situations and summary.tested.may_have_leader):
         return
+    # This has what the hunt has learned about the system, as texts by topic, such as "leader".
     observed = summary.tested.observed
     designs = {name: text for name, text in observed.items() if name.startswith("design")}
     if not designs:
@@ -246,7 +252,10 @@ def time_and_text(line: str) -> tuple[str, str]:
 
 
 def finding_command(verb: str, finding: HuntedFailure, store: Path, *options: str) -> str:
-    """Return a command for a finding. Those of early releases have no name, but only a run."""
+    """Return a command such as `splitbrain shrink stale-read`.
+
+    Findings of early releases have no name, so the path of their run stands in for it.
+    """
     store = short_path(store)
     in_store = () if store == Path("store") else ("--store", store)
     name = finding.name or next(iter(finding.stored.values()), "latest")
@@ -258,15 +267,17 @@ def next_steps(finding: HuntedFailure, store: Path) -> dict[str, str]:
     steps = {}
     if finding.stored:
         steps["replay"] = finding_command("run --replay", finding, store)
+        # A remedy is the arguments that should avoid a known finding, such as a newer --release.
         remedy = finding.known_finding.remedy if finding.known_finding else ()
         if remedy:
             steps["retest"] = finding_command("run --replay", finding, store, *remedy)
+        # Shrinking is offered until its runs have shown whether the faults matter.
         is_decided = finding.needs is not None and finding.needs.is_decided
         if not is_decided and not _is_known(finding):
             steps["shrink"] = finding_command("shrink", finding, store)
         steps["test"] = finding_command("new test", finding, store)
     if finding.name and finding.accepted is None:
         steps["accept"] = f"{finding_command('accept', finding, store)} --reason TEXT"
-    if finding.claim:
+    if finding.claim:  # the folder with a report for the system's maintainers
         steps["report"] = UNICODE.text(finding.claim)
     return steps

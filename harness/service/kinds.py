@@ -1,10 +1,14 @@
 """Decides which failures of a kind of operation, such as `write`, show that it is not served.
 
-That follows from what the operation declares:
+A healthy system refuses some operations ("fail"), and lets others wait until they time out
+("info"). The `Function` that describes a kind of operation declares which of these is normal:
 
-- If a healthy system always performs it, both `Fail` and an unknown outcome count.
-- If it may be refused, like a compare-and-set, only an unknown outcome counts.
-- If it may also wait, like a dequeue or any undeclared operation, neither counts.
+    declaration       example            a healthy system may    signs of an outage
+    neither           write              only perform it         fail, info
+    may_be_refused    compare-and-set    refuse it               info
+    takes             dequeue            refuse it, or wait      none
+
+An operation whose meaning is not known is treated like the last row, to assume the least.
 
 A client that has returned `Ok(applied=False)` evidently tells refusals from errors. Then both
 outcomes count in all three cases, unless the operation takes a lock.
@@ -27,6 +31,7 @@ PROOF_CHANCE = Rule.UNPROVED_OUTAGE["chance"]
 
 def takes_lock(function: Function) -> bool:
     """Return whether an operation takes a lock or the like, which a dead client may keep."""
+    # A dequeue `takes` something too, but it also `reads`: its result shows what was stored.
     return function.is_declared and function.takes and not function.reads
 
 
@@ -45,6 +50,5 @@ def list_outage_outcomes(function: Function, *, marks_refusals: bool) -> tuple[s
 
 def are_attempts_conclusive(function: Function, unanswered: int, *, marks_refusals: bool) -> bool:
     """Return whether so many attempts without an answer mean that a kind is not served now."""
-    return unanswered >= MIN_ATTEMPTS and bool(
-        list_outage_outcomes(function, marks_refusals=marks_refusals)
-    )
+    can_show_outage = bool(list_outage_outcomes(function, marks_refusals=marks_refusals))
+    return can_show_outage and unanswered >= MIN_ATTEMPTS

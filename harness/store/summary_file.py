@@ -75,29 +75,42 @@ class FailureGroup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HuntedFailure(FailureGroup, frozen=True, kw_only=True):
-    """A finding of a hunt; docs/guides/findings.md explains the fields."""
+    """A finding of a hunt. It quotes one *reported run*: the shrunk one, if there is one."""
 
     name: str = ""
+    """Its name in reports and commands, such as "stale-read"."""
     explanation: str = ""
     happened: Sequence[str] = ()
+    """The events that led to the anomaly in the reported run, one on each line."""
     clues: Clues = Clues()
+    """That run's unusual log lines and damaged files."""
     signatures: Sequence[str] = ()
+    """The texts that identify its crashes, if it has any."""
     runs: Mapping[int, str] = {}
+    """The paths of all its stored runs, by seed. `stored` has only the reported run."""
     run_count: int = 0
     triggers: Sequence[Trigger] = ()
     suspects: Sequence[NeededFault] = ()
+    """The faults that may have caused it. These are guesses, unlike `needs`."""
     suspect_ids: Sequence[str] = ()
+    """The ids of the suspected faults in the reported run."""
     needs: Needs | None = None
+    """The faults that it needs, as shrinking has tested."""
     accepted: str | None = None
+    """The reason for which the user has accepted it, if they have."""
     workload: str = ""
     also: Sequence[str] = ()
-    # Whether an earlier hunt had already stored this finding.
+    """The other failures that were grouped into it, as texts for `Failure.parse`."""
     known: bool = False
-    # The name of the documented or accepted finding that explains this one.
+    """Whether an earlier hunt had already stored this finding."""
     finding: str | None = None
+    """The name of the documented or accepted finding that explains this one."""
     known_finding: MatchedFinding | None = None
+    """The details of that documented finding, such as how to avoid it."""
     claim: str | None = None
+    """The folder with a report for the maintainers of the system."""
     shrunk: Mapping[str, tuple[int, int]] | None = None
+    """The counts before and after shrinking, by what was counted."""
     why_not_shrunk: str | None = None
     variants: Sequence[HuntedFailure] = ()
     """The finding's runs by suspected trigger. The finding quotes the first variant."""
@@ -156,33 +169,47 @@ class CampaignSummary(Summary, frozen=True, kw_only=True):
 
 
 class HuntSummary(Summary, frozen=True, kw_only=True):
-    """The summary of a hunt, which is true only if it is valid; `hunt.Hunt` explains the fields."""
+    """The summary of a hunt. As a boolean, it is true only if the hunt is valid."""
 
     failures: Sequence[HuntedFailure]
-    # Why the hunt ended; None while it is under way.
     ended: str | None
+    """Why the hunt ended; None while it is under way."""
     runs: int = 0
     branched: int = 0
+    """How many runs saved, or continued from, a snapshot of an emulated machine."""
     cut_short: int = 0
+    """How many runs the hunt's end stopped before their verdict. `runs` excludes them."""
     stopped_serving: int = 0
+    """How many runs had a long outage that no checker reported as an anomaly."""
     overloaded: int = 0
+    """In how many runs the machine was overloaded."""
     setup_s: float = 0.0
+    """The time spent on installing packages and reading symbols."""
     version: str | None = None
+    """The version that the system reports."""
     operations: int = 0
     faults: Mapping[str, int] = {}
+    """How many faults of each kind took hold in runs with a verdict."""
     known_and_gone: Sequence[str] = ()
+    """The files of those findings in `rechecked` that are gone."""
     rechecked: Sequence[Rechecked] = ()
     exit_code: int | None = None
     unsettled: Sequence[UnknownGroup] = ()
+    """The runs without a failure in which the system settled late or not at all."""
     warnings: Sequence[WarningGroup] = ()
     no_faults: bool = False
+    """Whether faults were wanted, and none took hold."""
     doubts: Sequence[str] = ()
+    """Why the hunt may have missed a failure, each in one line."""
     hunt_rules: Sequence[str] = ()
     """The rules that keep the hunt itself from exiting with 0."""
     tested: Tested | None = None
+    """Which situations the hunts of this store have covered on real nodes."""
     code: CodeSummary | None = None
+    """How much of the system's own code has run."""
     system: str = ""
     passed: Mapping[str, int] = {}
+    """For each checker, how many runs it found valid."""
 
     @property
     def status(self) -> Status:
@@ -231,8 +258,9 @@ class HuntSummary(Summary, frozen=True, kw_only=True):
     @property
     def all_doubts(self) -> Sequence[str]:
         """The doubts, also of releases that stored only `no_faults`."""
-        # The boolean counts as 0 or 1, so the list is empty unless `no_faults` is set.
-        return self.doubts or [NO_FAULTS] * self.no_faults
+        if self.doubts:
+            return self.doubts
+        return [NO_FAULTS] if self.no_faults else []
 
 
 def page_of(file: Path) -> Path:
@@ -248,7 +276,8 @@ def lcov_of(file: Path) -> Path:
 def read_summary(file: Path) -> tuple[Mapping[str, Value], Summary]:
     """Return the plan and the summary in a file. Raises: UsageError for any other file."""
     value = read_json_file(file)
-    plan, summary = map((value if isinstance(value, dict) else {}).get, ("plan", "summary"))
+    plan = value.get("plan") if isinstance(value, dict) else None
+    summary = value.get("summary") if isinstance(value, dict) else None
     if isinstance(plan, dict) and isinstance(summary, dict):
         kind = HuntSummary if "ended" in summary else CampaignSummary  # the file does not name it
         with suppress(msgspec.ValidationError):

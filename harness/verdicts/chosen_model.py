@@ -1,4 +1,9 @@
-"""The meaning of `--model` for each checker; only `linearizable` accepts user-defined models."""
+"""Validates the option `--model`, and decides which checkers get it.
+
+A *model* says how a correct object behaves. The user names one, but each checker knows its own:
+"cas-register" and "mutex" are for `linearizable`, and "ccv" (causal convergence) is for `causal`.
+`queue` has models too. Only `linearizable` also accepts a model that the user has written.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +19,7 @@ def is_user_defined(model: str) -> bool:
 
 
 def has_own_state(model: str) -> bool:
-    """Return whether a model is user-defined or not of registers: it has its own initial state."""
+    """Return whether a model defines its own initial state: a user's model, a mutex or a queue."""
     return is_user_defined(model) or model == "mutex" or model in _list_models("queue")
 
 
@@ -41,8 +46,10 @@ def require_model(model: str, checkers: Collection[str]) -> None:
     Raises: UsageError if it does not exist or cannot be imported.
     """
     if is_user_defined(model):
-        catalog.model(model)
+        catalog.model(model)  # raises if it cannot be imported
         return
+
+    # If no requested checker takes a model, accept those of `linearizable` and `queue`.
     relevant = [name for name in checkers if _list_models(name)] or ["linearizable", "queue"]
     model_names = dict.fromkeys(name for checker in relevant for name in _list_models(checker))
     if model not in model_names:

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.embedded
 
 
 def with_and_without(bug, *, expect):
+    """Run a test on the correct system, and with a bug that must cause the anomaly `expect`."""
     cases = [pytest.param([], None, id="correct"), pytest.param([bug], expect, id=f"bug-{bug}")]
     return pytest.mark.parametrize(("bugs", "expect"), cases)
 
@@ -50,6 +51,7 @@ def _require_power_cuts(splitbrain):
 def write(cluster, node, key, values):
     """Write new values until one is acknowledged, and return it. Elections make writes fail."""
 
+    # `wait_until` calls a function until its result is true, and returns that result.
     def try_next_value():
         value = next(values)
         return value if cluster.client(node).write(key, value) else None
@@ -69,14 +71,16 @@ def wait_for_value(cluster, node, key, value):
 def strand_leader(cluster, inject):
     """Part Raft's leader from its followers with `inject(leader)`; return it and the fault.
 
-    On a busy machine, another node may take over just before the fault. Once it holds, a leader
-    without `check_quorum` has no way to learn of a successor.
+    The tests need a node that still believes that it leads. With the option `check_quorum` off, a
+    leader that is cut off never steps down. But on a busy machine, another node may take over just
+    before the fault. Then the fault is healed, and tried again.
     """
 
     def try_current_leader():
         leader = cluster.leader()
         fault = inject(leader)
         try:
+            # Excluding all other nodes checks that this one still reports to be the leader.
             cluster.wait_for_leader(other_than=cluster.others(leader), timeout_s=2)
         except WaitTimeoutError:
             fault.heal()

@@ -1,4 +1,8 @@
-"""The phase `collect`, which also follows a failure. `evidence/collection.py` does the work."""
+"""The phase `collect`, which gathers the evidence from the nodes, even if the run has failed.
+
+This module decides whether there is anything to collect. It then connects the `Collector`, which
+does the work, to the run's hosts, journal and directory.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +20,25 @@ def collect_evidence(
     run: RunState, hosts: RunHosts, watches: Watches, replicas: ReplicaEvidence
 ) -> Evidence:
     """Stop the daemons, and return their dumps, traces and logs."""
-    was_stopped_before_setup = run.control.stopped and run.workers is None
-    if run.control.abandoned or was_stopped_before_setup or not run.specs:
+    has_clients = run.workers is not None  # the phase `setup` creates them
+    has_daemons = bool(run.specs)
+    # Another thread may ask a run to *stop* early, or to be *abandoned* at once, without evidence.
+    was_stopped_before_setup = run.control.stopped and not has_clients
+    if run.control.abandoned or was_stopped_before_setup or not has_daemons:
         return Evidence()
 
-    if LEFTOVER_FACT not in run.measured_facts:  # old data may be why the run failed early
+    # The daemons may have used data that was left over from before the run, and failed because of
+    # it. If so, record that as the run's error, so that the system is not blamed, and go on.
+    if LEFTOVER_FACT not in run.measured_facts:
         with run.failures.catching_errors():
             run.require_no_leftover()
 
     def check_daemons() -> None:
-        if run.daemon_watch is not None and not run.daemon_watch.finish():
+        """Wait for exited daemons to return. If one stays down, no later run may reuse them."""
+        if run.daemon_watch is None:
+            return
+        none_stays_down = run.daemon_watch.finish()
+        if not none_stays_down:
             run.is_reusable = False
 
     run.enter_phase("collect")
@@ -45,6 +58,6 @@ def collect_evidence(
         record_fact=run.store_fact,
         keep_trace=run.directory.keep_trace,
         keep_log=run.directory.keep_log,
-        has_started=run.workers is not None,
+        has_started=has_clients,
         has_texts=run.experiment.vocabulary.has_texts,
     ).collect()

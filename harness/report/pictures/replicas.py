@@ -1,9 +1,8 @@
-"""Replicas side by side: their differing values, their versions, or their positions.
+"""Draws replicas side by side: their differing values, their positions, or their versions.
 
-The structs below are the forms in which checkers give their proofs, and nodes their records. In the
-reference quorum store, a dot is the id of a write (a node and a counter), a stamp is its timestamp,
-and its context is the set of writes that its writer had seen. Siblings are concurrent versions of
-one key.
+Each picture is a small table that explains one anomaly. Checkers give their proofs as JSON, in
+`anomaly.evidence`, which the structs below parse. `account` describes the run around the anomaly,
+and `glyphs` formats keys and values for display.
 """
 
 from __future__ import annotations
@@ -36,24 +35,34 @@ CLOCKS_SHOWN = 2
 
 
 class _Values(msgspec.Struct):
+    """The proof of "diverged-replicas": a key's value by node, and the nodes that lack the key."""
+
     key: Any
     values: dict[str, Any]
     missing: tuple[str, ...] = ()
 
 
 class _Positions(msgspec.Struct):
+    """The proof of "stuck-replica": the stuck node, and how far each node has replicated."""
+
     node: str
     positions: dict[str, int | float]
 
 
 class _Version(msgspec.Struct):
+    """A value in the reference quorum store."""
+
     dot: tuple[str, int]
+    """The id of its write: a node and a counter."""
     stamp: int
+    """The timestamp of that write."""
     value: Any
     deleted: bool
 
 
 class _Versions(msgspec.Struct):
+    """What one replica holds of a key. Several versions are concurrent, and called *siblings*."""
+
     node: str
     key: Any
     versions: tuple[_Version, ...]
@@ -61,9 +70,12 @@ class _Versions(msgspec.Struct):
 
 
 class _Write(msgspec.Struct):
+    """The record of an acknowledged write in a node's trace."""
+
     dot: tuple[str, int]
     stamp: int
     context: VectorClock
+    """The writes that its writer had seen."""
 
 
 def values_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Picture | None:
@@ -109,21 +121,22 @@ def versions_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pict
     replicas = msgspec.convert(dumped, list[_Versions])
     held = [(replica, version) for replica in replicas for version in replica.versions]
     texts = [glyphs.value(version.value) for _, version in held[:ROWS_SHOWN]]
+
     # The last column shows what decides between versions. If a replica has siblings, that is the
     # context of each write. Otherwise `contexts` stays empty, and the column shows timestamps.
-    contexts = _contexts(account) if any(len(replica.versions) > 1 for replica in replicas) else {}
-    rows = [
-        [
-            Cell(replica.node),
-            Cell(glyphs.key(replica.key, SHORT_LIMIT)),
-            Cell("a tombstone" if version.deleted else told_apart(text, texts, SHORT_LIMIT)),
-            Cell(write_id(version.dot)),
-            Cell(
-                str(contexts.get((version.dot, version.stamp), "?") if contexts else version.stamp)
-            ),
-        ]
-        for (replica, version), text in zip(held, texts, strict=False)
-    ]
+    has_siblings = any(len(replica.versions) > 1 for replica in replicas)
+    contexts = _read_contexts(account) if has_siblings else {}
+
+    rows = []
+    for (replica, version), text in zip(held[:ROWS_SHOWN], texts, strict=True):
+        key = glyphs.key(replica.key, SHORT_LIMIT)
+        # `told_apart` cuts a long value down to the part in which it differs from the others.
+        value = "a tombstone" if version.deleted else told_apart(text, texts, SHORT_LIMIT)
+        context = contexts.get((version.dot, version.stamp), "?")
+        decided_by = str(context) if contexts else str(version.stamp)
+        columns = (replica.node, key, value, write_id(version.dot), decided_by)
+        rows.append([Cell(column) for column in columns])
+
     last_heading = "its writer had seen" if contexts else "timestamp"
     return Picture(
         headings=["replica", "key", "held at the end", "write", last_heading],
@@ -137,7 +150,7 @@ def versions_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pict
     )
 
 
-def _contexts(account: Account) -> dict[tuple[tuple[str, int], int], VectorClock]:
+def _read_contexts(account: Account) -> dict[tuple[tuple[str, int], int], VectorClock]:
     """Return what the writer of each acknowledged write had seen, by its id and timestamp."""
     writes = (
         msgspec.convert(record, _Write)

@@ -72,7 +72,10 @@ def show_short_summary(
 
 
 class ShortSummary:
-    """The parts of the report. Each method that takes `rows` draws in at most that many."""
+    """Lays out an `Overview`, which has the report's texts, and its findings as `items`.
+
+    Each method that takes `rows` draws in at most that many.
+    """
 
     def __init__(self, overview: Overview, screen: Screen, example: Example | None = None) -> None:
         self._overview = overview
@@ -88,26 +91,43 @@ class ShortSummary:
         """Return the report. has_verdict: False if the caller has printed the verdict already."""
         overview = self._overview
         screen = self._screen
-        story, picture, clues = map(add_gap, self._evidence())
-        reasons = add_gap(self._reasons)
-        finding = add_gap(self._finding)
-        cause = self._cause
-        others = add_gap(self._other_findings)
-        checks = add_gap(self._checks)
-        warnings = self._warnings
-        notes = self._notes if overview.facts else add_gap(self._notes)
+        # Nothing is drawn yet: each of these is a `Part`. `add_gap` puts a blank line before one.
+        story, picture, clues = map(add_gap, self._make_evidence_parts())
+        reasons = add_gap(self._draw_reasons)
+        finding = add_gap(self._draw_finding)
+        cause = self._draw_cause
+        others = add_gap(self._draw_other_findings)
+        checks = add_gap(self._draw_checks)
+        warnings = self._draw_warnings
+        notes = self._draw_notes if overview.facts else add_gap(self._draw_notes)
         # `reasons` says why a hunt is inconclusive, and what became of earlier findings. That
         # matters less if there is a main finding, so it then comes later and gets fewer rows.
         lists = [others, reasons] if self._main_finding else [reasons, others]
         display_order = [finding, cause, story, picture, clues, *lists, checks, warnings, notes]
 
-        # A claim is a part with the height to which it may grow. `share_rows` grants claims in this
-        # order while rows remain. In the end, each part may take whatever is still free.
-        claims: list[tuple[Part, int]] = [(finding, 6), (reasons, 3 if self._main_finding else 5)]
-        claims += [(checks, 4), (warnings, 4), (others, 4), (story, 8), (cause, 4), (picture, 7)]
-        claims += [(others, rows), (story, 12)]
-        claims += [(reasons, 14), (warnings, 8), (picture, 13), (clues, 5), (notes, 3)]
-        claims += [(part, rows) for part in display_order]
+        # The parts compete for the screen. A claim is a part with the height to which it may grow.
+        # `share_rows` grants claims in this order while rows remain, and redraws a repeated part.
+        claims: list[tuple[Part, int]] = [
+            # First, a short form of each essential part.
+            (finding, 6),
+            (reasons, 3 if self._main_finding else 5),
+            (checks, 4),
+            (warnings, 4),
+            (others, 4),
+            (story, 8),
+            (cause, 4),
+            (picture, 7),
+            # Then longer forms, and the details.
+            (others, rows),
+            (story, 12),
+            (reasons, 14),
+            (warnings, 8),
+            (picture, 13),
+            (clues, 5),
+            (notes, 3),
+            # Finally, each part may take whatever is still free.
+            *((part, rows) for part in display_order),
+        ]
 
         head = [*self.verdict()] if has_verdict else []
         if overview.error:
@@ -123,10 +143,13 @@ class ShortSummary:
         label = badge(overview.status).append(" ")
         return self._screen.paragraph(overview.headline, 3, label=label, style=style)
 
-    def _evidence(self) -> tuple[Part, Part, Part]:
-        """Return the story, picture and clues. Without the stored run, there is only a story."""
+    def _make_evidence_parts(self) -> tuple[Part, Part, Part]:
+        """Return the story, the picture and the *clues*: unusual log lines and damaged files.
+
+        Without the stored run there is only the summary's story, and the other parts draw nothing.
+        """
         if self._example is None:
-            return self._stored_story, lambda _: (), lambda _: ()
+            return self._draw_stored_story, lambda _: (), lambda _: ()
         run, anomaly = self._example
         screen = self._screen
         account = Account.of(
@@ -136,7 +159,8 @@ class ShortSummary:
         explained = ExplainedAnomaly(anomaly, scene, screen)
         return explained.story, explained.picture, explained.clues
 
-    def _stored_story(self, rows: int) -> Sequence[Text]:
+    def _draw_stored_story(self, rows: int) -> Sequence[Text]:
+        """Draw the events that the summary has kept, each after its time: all of them, or none."""
         steps = [*map(time_and_text, self._main_finding.happened if self._main_finding else ())]
         width = max((len(time) for time, _ in steps), default=0)
         lines = []
@@ -145,10 +169,10 @@ class ShortSummary:
             lines += self._screen.paragraph(text, STEP_ROWS, label=label)
         return lines if self._screen.height(lines) <= rows else ()
 
-    def _reasons(self, rows: int) -> Sequence[Text]:
+    def _draw_reasons(self, rows: int) -> Sequence[Text]:
         return self._screen.draw_list(self._overview.reasons, rows, "line", Text())
 
-    def _finding(self, rows: int) -> Sequence[Text]:
+    def _draw_finding(self, rows: int) -> Sequence[Text]:
         if self._main_finding is None:
             return ()
         screen = self._screen
@@ -158,7 +182,7 @@ class ShortSummary:
             text = sentence(Account.of(self._example.run.evidence), self._example.anomaly)
         return [*title, *screen.paragraph(text, rows - screen.height(title))]
 
-    def _cause(self, rows: int) -> Sequence[Text]:
+    def _draw_cause(self, rows: int) -> Sequence[Text]:
         """Draw which faults the finding needs, and further notes on it as far as they fit whole."""
         lines: list[Text] = []
         for note in self._main_finding.notes if self._main_finding else ():
@@ -167,7 +191,7 @@ class ShortSummary:
                 lines += more
         return lines
 
-    def _other_findings(self, rows: int) -> Sequence[Text]:
+    def _draw_other_findings(self, rows: int) -> Sequence[Text]:
         label = Text("also  " if self._main_finding else "", "dim")
         titles = []
         for item in self._others:
@@ -176,7 +200,8 @@ class ShortSummary:
             titles.append(f"{item.title}: {detail}" if detail else item.title)
         return self._screen.draw_list(titles, rows, "finding", label)
 
-    def _checks(self, rows: int) -> Sequence[Text]:
+    def _draw_checks(self, rows: int) -> Sequence[Text]:
+        """Draw each checker with a sign for its verdict, and then the facts about the runs."""
         screen = self._screen
         glyphs = self._screen.glyphs
         signs = {Status.VALID: glyphs.passed, Status.INVALID: glyphs.fail_end}
@@ -190,9 +215,9 @@ class ShortSummary:
             line.stylize("dim")
         return [*screen.flow(marks, rows - screen.height(facts), between="  "), *facts]
 
-    def _warnings(self, rows: int) -> Sequence[Text]:
+    def _draw_warnings(self, rows: int) -> Sequence[Text]:
         texts = [text.removeprefix("warning ") for text in self._overview.warnings]
         return self._screen.draw_list(texts, rows, "warning", Text("warning: ", "bold yellow"))
 
-    def _notes(self, rows: int) -> Sequence[Text]:
+    def _draw_notes(self, rows: int) -> Sequence[Text]:
         return self._screen.draw_list(self._overview.notes, rows, "note", Text("note: ", "bold"))

@@ -62,6 +62,7 @@ def load_nemeses(
 ) -> tuple[Mapping[str, Nemesis], frozenset[str]]:
     """Return the nemeses that a plan names or its faults need, and the optional kinds."""
     names, optional = catalog.expanded(plan.nemeses)
+    # `PACKAGED_SINCE` has the kinds that joined a group later, each with the edition that added it.
     newer_kinds = [name for name in names if name in optional and name in catalog.PACKAGED_SINCE]
     nemeses = dict(by_kind(catalog.nemesis(name) for name in names if name not in newer_kinds))
 
@@ -130,7 +131,7 @@ def make_schedule(
         return Schedule(tuple(item.fault for item in plan.resolved))
 
     schedule = plan.schedule or Schedule(())
-    if _is_drawn(plan) and not plan.plays_scenarios:
+    if _is_drawn(plan) and not plan.plays_scenarios:  # scenarios inject their own faults
         # The schedule is empty or has only a branch, so this loop runs at most once. All runs that
         # continue from a branch must be identical up to it. Their faults are therefore drawn from
         # the seed in the branch's parameters, not from each run's own seed.
@@ -160,7 +161,7 @@ def make_draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawConte
     """Return what nemeses may know when they draw faults for a plan."""
     interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
     # The "powers" are what faults can aim at besides plain nodes: the leader, and the clients'
-    # packets.
+    # packets. A plan that `observes` infers the leader if the system does not report it.
     powers = {"primaries"} if implemented(system.primaries) or plan.observes else set()
     if why_cannot_hit_clients(make_testbed(system, cluster)) is None:
         powers.add("clients")
@@ -212,7 +213,8 @@ def draw_faults_after_branch(
     passed_s: time since the load began, from which the times of faults count.
     """
     remaining_plan = replace(plan, time_limit_s=max(1.0, plan.time_limit_s - passed_s))
-    kinds = sorted({*catalog.expanded(plan.nemeses)[0]} & nemeses.keys())
+    requested_kinds, _ = catalog.expanded(plan.nemeses)
+    kinds = sorted(set(requested_kinds) & nemeses.keys())
     if not kinds:
         return Schedule(())
     faults = _draw_faults(remaining_plan, system, cluster, [nemeses[kind] for kind in kinds])
@@ -223,7 +225,7 @@ def draw_faults_after_branch(
             start = structs.replace(start, s=start.s + passed_s)
         elif isinstance(start, After):
             start = structs.replace(start, fault=f"later-{start.fault}")
-        elif start.after is not None:
+        elif start.after is not None:  # it waits for a condition, after another fault
             start = structs.replace(start, after=f"later-{start.after}")
         if isinstance(target := fault.target, dict):
             # A target such as {"same": ID} refers to the nodes of another fault.
@@ -273,6 +275,7 @@ def plan_overtime(
     can_serve_during_faults = len(context.nodes) > 1 or not all_faults_stop_nodes
     return Overtime(
         episodes=episodes,
+        # With this strategy, episodes make up the whole load, and not only its overtime.
         replaces_schedule=are_faults_drawn and plan.drawing == FOR_FAILOVER,
         failover_s=context.failover_s,
         min_successes=floor if can_serve_during_faults else 0,
@@ -309,7 +312,11 @@ def describe_required_faults(
     scenarios = plan.scenarios if plan.plays_scenarios else ()
     required_scenarios = [scenario for scenario in scenarios if scenario.is_required]
     has_listed_faults = bool(plan.kinds())
-    needs_any_spare_kind = _is_drawn(plan) or bool(plan.scenarios and has_listed_faults)
+
+    # One of the spare kinds must take hold if the faults are drawn, or if a list of faults has
+    # replaced the scenarios. That is not required of a run that plays its scenarios.
+    has_replaced_scenarios = bool(plan.scenarios) and has_listed_faults
+    needs_any_spare_kind = _is_drawn(plan) or has_replaced_scenarios
     return {
         "steps": [step.id for scenario in required_scenarios for step in scenario.injects],
         "written": plan.schedule_is_written and not _is_drawn(plan),

@@ -1,4 +1,9 @@
-"""The command: `splitbrain-node.pyz PROTOCOL --config /path/config.json`."""
+"""Runs one node of a reference system: `splitbrain-node.pyz PROTOCOL --config /path/config.json`.
+
+A `Protocol`, such as Raft, defines a node's logic, its options, and the bugs that can be planted in
+it. A `Service` is one node of a protocol, without any I/O. A *shell* does the I/O for it: `Shell`
+with real sockets and files, or else the simulator.
+"""
 
 from __future__ import annotations
 
@@ -84,8 +89,10 @@ async def _run(protocol: str, config_text: bytes) -> int:
         _LOG.warning("%s", note)
     service = make_service(definition, config.options, opened.records, time.monotonic_ns())
 
-    encoder = TraceEncoder(node, secrets.token_hex(8))
+    boot_id = secrets.token_hex(8)  # tells the trace records of this process from earlier ones
+    encoder = TraceEncoder(node, boot_id)
     trace = TraceFile(config.trace, encoder, synced=config.sync_trace)
+    # After this time, a connection to a peer counts as stalled.
     stall_s = definition.stall_ns(config.options) / 1e9
     try:
         return await Shell(service, config, opened.log, trace, stall_s).run()

@@ -21,11 +21,15 @@ _UNCHANGED = {"unproved": "the file is unchanged: it had the same content before
 
 
 def corrupt(request: dict[str, Any]) -> dict[str, Any]:
-    """Corrupt one file; return its name and what was done to it.
+    """Corrupt one file; return its name, what was done to it, and that it "stays" after healing.
 
-    request: "what" ("bitflip", "truncate", "copy" or "rollback"), "files" (a pattern of names under
-        the data folders), "daemon" (or null for any), "bits", "bytes", "chunk_bytes", "wait_s",
-        "seed", "by_size".
+    The file is drawn by the request's "seed", among the data of "daemon" (null for any) that match
+    the pattern "files". With "by_size", larger files are likelier. "what" is one of:
+
+    - "bitflip": flip as many random bits as "bits" says.
+    - "truncate": drop as many bytes from the end as "bytes" says.
+    - "copy": write one chunk of "chunk_bytes" over another.
+    - "rollback": save half of these chunks, and write them back after "wait_s".
     """
     rng = random.Random(request["seed"])
     candidates = _files(request["daemon"], request["files"])
@@ -76,6 +80,9 @@ def _files(daemon: str | None, pattern: str) -> list[Path]:
                     regular_files.add(path)
             if matches:
                 matching.add(path)
+
+    # On a host that outlives the run, spare other programs' files, and those that a backup shares
+    # by a hard link. To count the links, `damageable` needs all files, not only the matching ones.
     return sorted(matching.intersection(ownership.OwnFiles().damageable(regular_files)))
 
 
