@@ -314,7 +314,7 @@ def describe_required_faults(
     has_listed_faults = bool(plan.kinds())
 
     # One of the spare kinds must take hold if the faults are drawn, or if a list of faults has
-    # replaced the scenarios. That is not required of a run that plays its scenarios.
+    # replaced the scenarios. Faults of scenarios that are played count as drawn.
     has_replaced_scenarios = bool(plan.scenarios) and has_listed_faults
     needs_any_spare_kind = _is_drawn(plan) or has_replaced_scenarios
     return {
