@@ -26,6 +26,14 @@ With `params["reject"]`, sends across the cut fail at once instead of timing out
 before its hosts can be asked.
 
 The proof of a rejecting partition is that a test connection of each sender was refused.
+
+A partition goes through three stages:
+
+1. Its parameters are chosen: by the user, by `draw` for a random schedule, or by `varied`, `aimed`
+   or `partial` for a hunt.
+2. When it is due, `resolve` turns them into a grudge. Isolating n1 among three nodes gives
+   {n1: [n2, n3], n2: [n1], n3: [n1]}. If n1 is only deaf, the grudge is {n1: [n2, n3]}.
+3. `inject` passes the grudge to the cluster's network.
 """
 
 from __future__ import annotations
@@ -115,6 +123,7 @@ class Partition(NodeFault[PartitionParameters]):
         Mostly the target is cut off from the other nodes, in one direction or both. If the cluster
         supports it, one fault in eight cuts the target off from the clients instead.
         """
+        # `powers` names the optional features of the cluster and the system.
         if "clients" in context.powers and rng.child("clients").integer(8) == 0:
             return structs.replace(fault, params={"shape": "clients"})
 
@@ -126,6 +135,7 @@ class Partition(NodeFault[PartitionParameters]):
         shape = rng.choice(shapes)
         if shape in _OVERLAPPING_SHAPES:
             return structs.replace(fault, target=None, params={"shape": shape})
+        # Some node must remain on the other side of the cut.
         target = "one" if fault.target == "all" or has_few_nodes else fault.target
         params: dict[str, Value] = {"shape": shape}
         if shape == "one-way":
@@ -249,7 +259,7 @@ def _list_drawable_shapes(context: DrawContext) -> Sequence[str]:
     shapes = ["halves", "one", "one-way"]
     if len(context.nodes) >= 3:
         shapes += ["majority", "majorities-ring", "bridge"]
-    if "primaries" in context.powers:
+    if "primaries" in context.powers:  # the system can tell which node leads
         shapes.append("leader")
     return shapes
 

@@ -50,7 +50,10 @@ class ThreadPauses(VariedFault[ThreadPause]):
         )
 
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
-        """Choose short pauses everywhere, or one pause for the whole fault."""
+        """Choose short pauses everywhere, or one pause for the whole fault.
+
+        Two faults in three get short pauses. Only the parameters change, and the target stays.
+        """
         repeated_pauses = self.repeated(rng)
         single_pause = self.aimed("one", rng, context)
         return structs.replace(
@@ -62,11 +65,17 @@ class ThreadPauses(VariedFault[ThreadPause]):
         return {"most_ms": rng.choice(MOST_MS, 1)}
 
     def aimed(self, target: str, rng: Keyed, context: DrawContext) -> Mapping[str, Value]:
-        """Return the parameters of a single pause, mostly in rare code."""
+        """Return the parameters of a single pause, mostly in rare code.
+
+        A hunt calls this for a target that it has chosen, such as "leader". These parameters are
+        the same for every target.
+        """
         return {"once": True, "rare_s": rng.choice((0.0, RARE_S, RARE_S), 2)}
 
     def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
         pause = self.read_parameters(fault)
+        # The nodes use this seed to choose where threads pause. `detail` is stored with the
+        # resolved fault, from which `inject` reads it.
         seed = view.rng.child("turns").integer(_SEEDS)
         detail: Value = {"shape": "once" if pause.once else "repeated", "seed": seed}
         return structs.replace(super().resolve(fault, view), detail=detail)
@@ -75,6 +84,8 @@ class ThreadPauses(VariedFault[ThreadPause]):
         """Pause threads; the proof is where they have paused.
 
         Raises: NotInjectedYetError until a thread has paused.
+
+        The controller then calls this again, which only checks on the pauses that are set up.
         """
         threads = require_facet(testbed.threads, self.unavailable_reason)
         nodes = get_valid_nodes(testbed, resolved)

@@ -10,6 +10,9 @@ overlaps are allowed for locks that expire.
 
 For example, A acquires a lock, then B acquires it, and then A releases it. `Holds` has these three
 *changes*, +1, +1 and -1, with the totals 1, 2 and 1. The second total exceeds the single permit.
+
+A *fencing token* is a number that an acquire returns, with which other services can reject an
+earlier holder. A lock with a *lease* expires after a set time, even if its holder has not noticed.
 """
 
 from __future__ import annotations
@@ -96,6 +99,7 @@ class Mutex(HistoryChecker):
             "shared": len(excess_acquires),
             "tokens": 0 if tokens is None else len(tokens.row),
         }
+        # `Violations` has an anomaly's name, its cases, and a function that describes one case.
         overlaps = Violations(
             "mutual-exclusion-violation", excess_acquires, holds.describe_excess_acquire
         )
@@ -134,6 +138,13 @@ class Holds:
     """Changes in who holds which lock, sorted by lock and time.
 
     Keys and clients are numbered. In methods, `at` is the index of a change in these columns.
+
+    For example, A crashes while it holds a lock, which B then acquires. That is valid:
+
+        at  operation at `row`       client  held  change  total
+        0   acquire                  A       1     +1      1
+        1   outcome unknown (crash)  A       0     -1      0
+        2   acquire                  B       1     +1      1
     """
 
     history: History
@@ -153,7 +164,10 @@ class Holds:
     @classmethod
     def of(cls, history: History, phrases: Phrases, permits: int, *, reentrant: bool) -> Holds:
         """Follow each client's acquires and releases of each lock."""
+        # By row, the positions of each operation's start and end in the order of all events.
         began, ended = compute_positions(history)
+        # `clients.number` has the client of each row. `clients.crash` has, by client, the row of
+        # the operation with an unknown outcome that ended it, or -1.
         clients = Clients.of(history)
 
         # Only what is certainly held counts: take the acquires that succeeded, and all releases
@@ -163,8 +177,8 @@ class Holds:
             np.where(is_acquire, history.took_effect, history.outcome != FAIL_CODE)
         )
         codes = history.key.codes().items.astype(np.int64)
-        key = compact_integers(codes, codes >= 0)[0]
-        row = row[order_by((row, clients.number[row], key[row]))]
+        key = compact_integers(codes, codes >= 0)[0]  # by row, a small number for its lock
+        row = row[order_by((row, clients.number[row], key[row]))]  # by lock, client, row
         client = clients.number[row]
         row_is_acquire = is_acquire[row]
         starts_group = np.ones(len(row), np.bool_)
@@ -264,6 +278,7 @@ class Holds:
 
         For a lock this is only the most recent other holder, and for a semaphore up to `HOLDERS`.
         """
+        # A client is a holder if its last change of this lock before `at` left it holding some.
         first_of_lock = int(np.searchsorted(self.key, self.key[at]))
         newest_first = np.arange(first_of_lock, at)[::-1]
         client = self.client[newest_first]
@@ -272,6 +287,7 @@ class Holds:
         holders = self.client[last_changes[self.held[last_changes] > 0]]
         holders = holders[holders != self.client[at]]
 
+        # Return the latest acquire of each of these holders.
         limit = 1 if self.permits == 1 else HOLDERS
         is_acquire = self.change[newest_first] > 0
         return [
@@ -286,6 +302,7 @@ class Holds:
         return self.history[int(self.row[after][releases[0]])] if len(releases) else None
 
     def describe_decrease(self, pair: tuple[int, int]) -> Description:
+        """Describe a token that did not grow. pair: the rows of two acquires in the history."""
         first, second = (self.history[row] for row in pair)
         text = (
             f"{self.phrases.name(second)} got the fencing token {shown(second.result)}, after "

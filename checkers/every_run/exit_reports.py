@@ -6,6 +6,15 @@ a pattern of the checker `logs`, and has a signature of its own. Judged one by o
 several findings, and a fault would excuse only some of them.
 
 Lines belong to an exit if they lead up to it with gaps of less than `ABORT_LINES` lines.
+
+A *signature* is a crash's message and innermost functions, in a form that is the same whenever the
+crash recurs. For example, these lines become one crash:
+
+    FATAL cannot apply entry       the system's own fatal message, which *announces* the crash
+    panic: ..., with a stack       the crash itself, which is kept since it says most
+    Aborted (core dumped)          a shell, which only *repeats* it
+
+The kept report also gets the signatures of the others.
 """
 
 from __future__ import annotations
@@ -46,6 +55,7 @@ class LogMatch:
     is_survived: bool
     """Whether it is only a stack trace after which the daemon went on."""
     crash: Crash
+    """The parsed report: its message, stack frames and signature."""
     last_line: int
     """The number of the line at which the report ends."""
     next_exit: Exit | None
@@ -90,6 +100,8 @@ def _leads_up_to(
     report: LogMatch, ending: Exit, later_reports: Sequence[LogMatch], alarming: Collection[str]
 ) -> bool:
     """Return whether a report is about an exit, given the later reports that are about it."""
+    # Measure the gap to the nearest later report of this exit. If there is none, measure it to the
+    # last few messages that the daemon logged before it exited.
     next_line = later_reports[-1].line if later_reports else ending.last_messages_line
     is_near = next_line - report.last_line < ABORT_LINES
     if not (report.led_to_exit or is_near):
@@ -119,6 +131,7 @@ def _join_reports(reports: Sequence[LogMatch]) -> LogMatch:
 
 def absorb_reports(best: LogMatch, reports: Sequence[LogMatch]) -> LogMatch:
     """Return one of the reports of an exit, with the signatures of them all."""
+    # A `former_signature` is the one that release 0.5 gave the same crash, or None.
     signatures: set[str | None] = set()
     for report in reports:
         signatures.update((report.crash.signature, report.crash.former_signature))

@@ -28,7 +28,7 @@ from splitbrain.core.evidence import Log
 IN_MAIN_THREAD = re.compile(r"""thread ["']main["']|, in <module>$""")
 _TRACEBACK = re.compile(TRACEBACK)
 _PANIC_STATUSES = (101, -6, 134)
-"""A Rust program that panics exits with 101, or aborts."""
+"""A Rust program that panics exits with 101, or aborts: SIGABRT is -6, or 134 from a shell."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,10 +37,12 @@ class Report:
 
     hit: Hit
     lines: Sequence[str]
-    """The report's lines without the logger's prefixes, such as timestamps. The first line may
-    still have its prefix; see `read_report`."""
+    """The lines from the hit on, which may reach beyond the report, without the logger's prefixes
+    such as timestamps. The first line may still have its prefix; see `read_report`."""
     crash: Crash
+    """The parsed report: its message, its stack frames, and its `length` in lines."""
     last_line: int
+    """The number of the line in the log at which the report ends."""
     next_exit: Exit | None
     led_to_exit: bool
     """Whether the report led to `next_exit`."""
@@ -77,17 +79,27 @@ def read_report(hit: Hit, exits: Sequence[Exit]) -> Report:
 
 
 def _leads_to(ending: Exit, lines: Sequence[str], first_line: int, last_line: int) -> bool:
-    """Return whether a report made its daemon exit. lines: those from its first line on."""
+    """Return whether a report made its daemon exit. lines: those from its first line on.
+
+    These line numbers of the log are compared:
+
+        first_line, last_line      where the report begins and ends
+        ending.last_messages_line  where the last few messages before the exit begin
+        ending.line                where the daemon exited
+    """
     # The usual case: the report is among the last messages before the exit.
     if last_line >= ending.last_messages_line:
         return True
+
+    # An earlier report is blamed only if it is near an exit whose status was recorded.
     if ending.status is None or ending.last_messages_line - last_line > ABORT_LINES:
         return False
+
     # Other lines lie between the report and the exit, as when a program logs its shutdown. Blame
     # the report only if none of those lines is a panic or an error in the main thread. The report
     # itself must be a Rust panic with a matching exit status, or come from the main thread.
-    later = lines[last_line - first_line + 1 : ending.line - first_line]
-    if any("panicked at" in line or IN_MAIN_THREAD.search(line) for line in later):
+    lines_between = lines[last_line - first_line + 1 : ending.line - first_line]
+    if any("panicked at" in line or IN_MAIN_THREAD.search(line) for line in lines_between):
         return False
     if "panicked at" in lines[0] and ending.status in _PANIC_STATUSES:
         return True

@@ -1,4 +1,10 @@
-"""The text files in a folder for maintainers: the transcript, and the logs around the failure."""
+"""The text files in a folder for maintainers: the transcript, and the logs around the failure.
+
+The folder is a bug report for the maintainers of the tested system. The transcript lists the
+operations that prove an anomaly, and the faults that took hold. Both kinds of file give times in
+seconds since the load began, so that they can be read side by side. An `Account` is the run's
+evidence together with its faults.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +31,8 @@ _TIME_COLUMN_WIDTH = 11
 def transcript(account: Account, anomaly: Anomaly) -> str:
     """Return requests, answers and faults in the order of their times, one a line."""
     lines: list[tuple[int, str]] = []
+    # `narrowed` has the operations that point to the cause, such as the last read that saw a lost
+    # element. Some may be in the proof too, so `by_index` removes duplicates.
     operations = (*anomaly.operations, *account.narrowed(anomaly).operations)
     by_index = {operation.invoke_index: operation for operation in operations}
     for operation in by_index.values():
@@ -42,6 +50,7 @@ def transcript(account: Account, anomaly: Anomaly) -> str:
             lines.append(
                 (operation.end_ns, f"{request}: {operation.outcome.value}{applied}, {answer}")
             )
+
     for fault in account.held:
         for event in fault_events(account, fault):
             is_injection = event.kind is EventKind.FAULT
@@ -51,20 +60,24 @@ def transcript(account: Account, anomaly: Anomaly) -> str:
                 else f"HEALED {fault.kind}"
             )
             lines.append((event.time_ns, f"{head}: {event.text} (at {account.when(event)})"))
-    return "".join(f"{_time(account, ns)}  {safe(text)}\n" for ns, text in sorted(lines))
+    return "".join(f"{_format_time(account, ns)}  {safe(text)}\n" for ns, text in sorted(lines))
 
 
 def log_excerpts(account: Account, anomaly: Anomaly) -> Iterator[tuple[str, str]]:
     """Yield a name for each log, and its lines from the suspected fault to the anomaly."""
     window = window_of(account.narrowed(anomaly), account.faults)
+    # A start at infinity means that neither a fault nor the proof gives a time. The logs are then
+    # taken from their beginning.
     from_ns = window.from_ns - BEFORE_NS if window.from_ns < inf else -inf
-    node_time = NodeTime(account.evidence)
+    node_time = NodeTime(account.evidence)  # converts the nodes' timestamps to the run's clock
     for log in account.evidence.logs or ():
-        nearby_lines = _between([*log_lines(log, node_time)], from_ns, window.until_ns + AFTER_NS)
+        nearby_lines = _select_period(
+            [*log_lines(log, node_time)], from_ns, window.until_ns + AFTER_NS
+        )
         lines = []
         for line in nearby_lines:
             span = node_time.span(log.node, line) if line.is_dated else None
-            lines.append(f"{_stamp(account, span)}  {line.text}")
+            lines.append(f"{_format_span(account, span)}  {line.text}")
         hint = "the whole log is in run/logs"
         if len(lines) > LINES_LIMIT:
             half = LINES_LIMIT // 2
@@ -73,7 +86,7 @@ def log_excerpts(account: Account, anomaly: Anomaly) -> Iterator[tuple[str, str]
         yield f"{log.node}-{log.daemon}.log", f"{text}\n"
 
 
-def _between(lines: Sequence[LogLine], from_ns: float, until_ns: float) -> Sequence[LogLine]:
+def _select_period(lines: Sequence[LogLine], from_ns: float, until_ns: float) -> Sequence[LogLine]:
     """Return the lines of a period, with all undated ones that may belong to it.
 
     A line is dated if it has a timestamp of its own. The excerpt starts after the last dated line
@@ -97,10 +110,11 @@ def _between(lines: Sequence[LogLine], from_ns: float, until_ns: float) -> Seque
     return lines[begin:end]
 
 
-def _stamp(account: Account, span: Span | None) -> str:
+def _format_span(account: Account, span: Span | None) -> str:
+    """Return the time column of a log line: when it may have been written, or blanks."""
     text = "" if span is None else span_text(*(time_ns - account.origin_ns for time_ns in span))
     return text.rjust(_TIME_COLUMN_WIDTH)
 
 
-def _time(account: Account, time_ns: int) -> str:
+def _format_time(account: Account, time_ns: int) -> str:
     return f"{(time_ns - account.origin_ns) / 1e9:9.3f} s"

@@ -1,4 +1,9 @@
-"""Where a run gets its hosts, and what becomes of them afterwards."""
+"""Where a run gets its hosts, and what becomes of them afterwards.
+
+Creating hosts and starting a system is slow, so runs may pass both on to the next run. `RunHosts`
+hides that choice: a run calls `bring_up`, `start`, `stop` and `take_down`, and the implementation
+decides how much of that work is needed. `FreshHosts` is the simple case that keeps nothing.
+"""
 
 from __future__ import annotations
 
@@ -21,10 +26,14 @@ Specs: TypeAlias = Mapping[str, Sequence[DaemonSpec]]
 
 @dataclass(frozen=True, slots=True)
 class CleanEnd:
-    """A run that reached its end: the controller healed all faults, and the system settled."""
+    """A run that reached its end: the controller healed all faults, and the system settled.
+
+    Hosts that are kept use this summary to decide whether the next run may reuse the daemons.
+    """
 
     specs: Specs
     effects: frozenset[Effect]
+    """What its faults did to the nodes, such as ending processes or damaging files."""
     value_bytes: int = 0
     """The total size of the large values that the run has written."""
     faults: Sequence[FaultLife] = ()
@@ -42,10 +51,13 @@ class RunHosts(Protocol):
         return cluster.entered()
 
     def bring_up(self, note: Callable[[str], None]) -> Specs | None:
-        """Make the hosts usable. Return the system's daemons if they are running already."""
+        """Make the hosts usable. Return the system's daemons if they are running already.
+
+        note: reports why the hosts or daemons of the previous run could not be reused.
+        """
 
     def start(self, specs: Specs) -> Mapping[str, float] | None:
-        """Start daemons, like `Cluster.start`."""
+        """Start daemons and wait until they are ready; return the seconds by node, if measured."""
 
     def stop(self, cluster: Cluster, specs: Specs) -> None:
         """Stop the daemons, whose logs are collected next."""

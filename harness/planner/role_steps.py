@@ -5,6 +5,10 @@ test, and `who` names the nodes to hit, such as `LEADER`. Injecting a fault retu
 
 `kind` hits one role, and `situation.other` names the other. To *silence* a node is to crash, pause
 or isolate it.
+
+`writer.sleep` adds a pause of random length between two bounds. `INSTANT` is such a pair of bounds,
+too short for other nodes to react, and `SOME_REQUESTS` is long enough for each node to get
+requests. `AwaitWrites(count, within_s)` waits until that many more writes succeed, or time is up.
 """
 
 from __future__ import annotations
@@ -28,23 +32,29 @@ def hit_while_role_away(writer: StepWriter, kind: FaultKind, who: str) -> None:
 
     In two cases of three, that role returns during the fault. Otherwise it misses all of it.
     """
-    silencing = select_simplest_kinds(
-        filter_by_role(writer.all_kinds, writer.situation.other), *SILENCING_EFFECTS
-    )
-    other = writer.next_rng().choice(silencing)
-    victims = other.choose_supported_victim(writer.next_rng().choice((LEADER, ALL)))
-    away = writer.inject_and_wait(
-        other, victims, params=None if victims == ALL else get_outage_parameters(other)
-    )
+    role_outage = _silence_other_role(writer)
     writer.sleep(INSTANT.least_s, 2 * writer.times.failover_s)
     fault = writer.inject_and_wait(kind, who)
     writer.sleep(SOME_REQUESTS.least_s, 2 * writer.times.failover_s)
+
     if writer.has_chance(2, out_of=3):
-        writer.heal_and_wait(away)
+        writer.heal_and_wait(role_outage)
         writer.steps.append(AwaitWrites(SOME_WRITES, 2 * writer.times.failover_s))
     else:
         writer.heal_and_wait(fault)
     writer.sleep(*SOME_REQUESTS)
+
+
+def _silence_other_role(writer: StepWriter) -> str:
+    """Silence the leader or all nodes of the role `situation.other`; return the fault's id."""
+    role_kinds = filter_by_role(writer.all_kinds, writer.situation.other)
+    silencing_kinds = select_simplest_kinds(role_kinds, *SILENCING_EFFECTS)
+    kind = writer.next_rng().choice(silencing_kinds)
+    victims = kind.choose_supported_victim(writer.next_rng().choice((LEADER, ALL)))
+
+    # With None the nemesis draws the parameters. One node gets those that take it out altogether.
+    params = None if victims == ALL else get_outage_parameters(kind)
+    return writer.inject_and_wait(kind, victims, params=params)
 
 
 def cut_from_role(writer: StepWriter, kind: FaultKind, who: str) -> None:
@@ -61,13 +71,18 @@ def hit_after_role_change(writer: StepWriter, kind: FaultKind, who: str) -> None
     """
     role = writer.situation.other
     victim = writer.next_rng().choice((LEADER, LEADER, FOLLOWER))
-    replaced = silence(writer, victim, role)
+    victim_outage = silence(writer, victim, role)
     _outlast_timeouts(writer)
+
+    # Crash and restart the coordinator, which may forget its decision.
     writer.heal_and_wait(writer.inject_and_wait(kind, who))
     writer.sleep(*INSTANT)
+
+    # The victim returns with stale data. If the present leader is silenced first, the coordinator
+    # has to choose a new one, and may wrongly take the victim.
     if victim == FOLLOWER or writer.has_chance(1, out_of=2):
         silence(writer, LEADER, role)
-    writer.steps.append(Heal(replaced))
+    writer.steps.append(Heal(victim_outage))
     _outlast_timeouts(writer)
 
 

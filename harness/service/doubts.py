@@ -51,9 +51,13 @@ _NOTHING_LEFT_TO_TAKE = (
 
 
 def find_doubt(run: Circumstances, outage: Outage) -> str | None:
-    """Return why an outage proves nothing, or None if the system is to blame."""
+    """Return why an outage proves nothing, or None if the system is to blame.
+
+    run: has the classified operations (`service`), what happened to the daemons and their files
+    (`nodes`), and tests of whether failures may be proper answers (`refusals`).
+    """
     service = run.service
-    if outage.is_stuck_lock:
+    if outage.is_stuck_lock:  # a lock is still refused after its confirmed release
         return _doubt_lock(service, outage)
     if doubt := _doubt_failures(service, outage):
         return doubt
@@ -94,6 +98,8 @@ def _explain_unclear_failures(service: Service, outage: Outage, *, is_last_clear
     if outage.kind is None:
         return _REFUSED_OR_LATE
 
+    # A `Function` declares what a kind of operation does, and whether it may be refused. Without a
+    # declaration, any refusal may be proper, so the advice is to add one.
     function = service.meanings[outage.kind]
     if not function.is_declared:
         return DECLARE_REFUSALS.format(kind=outage.kind)
@@ -137,6 +143,7 @@ def _doubt_kind(run: Circumstances, outage: Outage) -> str | None:
         return "not every node was asked, and perhaps only a primary serves that"
     if not service.had_faults:
         return "there was no fault, so the system may be full or set up wrongly"
+    # Such a daemon has exited for an excused reason, and the others may be unable to do without it.
     if run.nodes.down_without_blame:
         return "a daemon has exited"
 
@@ -159,7 +166,8 @@ def _fails_at_every_node(service: Service, outage: Outage) -> bool:
 def _doubt_node(service: Service, outage: Outage, node: str) -> str | None:
     """Return why the outage of one node proves nothing, or None."""
     # If the node served again by itself, it was only slow to recover. That excuse does not hold if
-    # a later fault had restarted the node first.
+    # a later fault had restarted the node first. `period` is the time without faults in which the
+    # outage lies.
     next_fault_ns = outage.period.until_ns
     served_again_ns = outage.served_again_ns
     if served_again_ns is not None and not _was_restarted(
@@ -170,6 +178,7 @@ def _doubt_node(service: Service, outage: Outage, node: str) -> str | None:
             "that is acceptable, raise recovery_bound_s"
         )
 
+    # Some systems stop serving after a disk error by design, until they are restarted.
     had_disk_error = node in nodes_hit(service.faults, Effect.DENIES_WRITES)
     return suggest_restart([node]) if had_disk_error else None
 
@@ -198,6 +207,7 @@ def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
         return doubt
     if service.is_unsettled_but_serving:
         return None  # the system itself says that something is wrong
+    # The reads are refused, and some operation on this key may have removed it.
     if run.refusals.find_removing_kinds(outage):
         return "the key may have been deleted: return `Ok(None)` for such a key"
     if not (service.had_faults or service.is_final_read_outage(outage)):
@@ -221,6 +231,7 @@ def _doubt_errors_of_key(service: Service, outage: Outage) -> str | None:
         if len(rows) and service.select_by_error(_CONNECT_OR_PARSE_ERROR)[rows].all():
             return _CLIENT_RAISED
 
+    # The errors that count must come from every node concerned, and outlast the bound.
     nodes = [outage.node] if outage.node else service.find_serving_nodes(str(outage.kind))
     have_all_failed = all(service.node_masks[node][rows].any() for node in nodes)
     if not (have_all_failed and service.outlasts_bound(rows, outage.from_ns)):

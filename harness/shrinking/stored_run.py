@@ -4,6 +4,9 @@ There are two methods. Where runs repeat exactly, in the simulator and in emulat
 plan is made explicit: it lists every fault and operation. `Shrinker` then removes parts of it, and
 an oracle runs each smaller plan once. On real nodes one run proves little, so `real_nodes.py`
 removes only faults, and runs each candidate several times.
+
+The *oracle* answers whether a plan still fails with the *target*, the checker and anomaly to be
+preserved. It also counts the runs, and ends the search when a limit is reached.
 """
 
 from __future__ import annotations
@@ -119,6 +122,8 @@ def shrink(
             or (lambda run: say(f"this is another finding: splitbrain show {run}")),
         )
 
+    # Ctrl-C only adds an entry to `pressed`. The search ends when the oracle next checks it, and
+    # the smallest failing plan so far is still stored.
     interrupted = False
     with collected_interrupts() as pressed:
 
@@ -149,6 +154,9 @@ def shrink(
     control_tally = Tally(failed=0, runs=0)
     if is_simulated and not interrupted:
         control_tally = _run_control(shrinker.plan, symptom)
+
+    # `Needs` is stored with the result. It lists the remaining faults, and how many runs failed
+    # with and without them. These runs repeat exactly, so one of each decides.
     needs = Needs(
         faults=faults_of(result),
         with_faults=Tally(failed=1, runs=1),
@@ -168,6 +176,7 @@ def shrink(
         anomaly=target.anomaly,
         runs=shrinker.oracle.runs,
         seconds=now() - began_s,
+        # Each pair has the number before shrinking, and after it.
         faults=(len(stored.schedule or ()), len(shrinker.plan.schedule or ())),
         operations=(len(original_history or ()), len(shrunk_history or ())),
         nodes=(plan.node_count, shrinker.plan.node_count),
@@ -204,13 +213,18 @@ def plan_to_repeat(path: Path, symptom: Symptom) -> Plan:
     """
     stored = show_path(path)
     plan = _require_plan(stored)
+    # A run that repeats exactly, or was shrunk and so has stored `Needs`, is used as it is.
     if catalog.cluster_kind(plan.cluster).reproducible or read_needs(path) is not None:
         return stored.plan or plan
+
+    # An excerpt is a short plan with only some of the faults. The suspects are the ids of the
+    # faults before the anomaly, the likeliest cause first.
     excerpts = excerpts_of(plan, stored)
     suspects = [fault for fault in suspects_in(stored, symptom) if fault in excerpts.lives]
     # A repetition counts only if all its faults take hold. So drop the suspects that were missed in
     # the original run, except for the first, which is the likeliest cause.
     faults = suspects[:1] + [fault for fault in suspects if excerpts.lives[fault].took_hold]
+    # Without any fault, the bug may need a long load, so `is_late` keeps the original timing.
     return excerpts.plan_of(Candidate(frozenset(faults), is_late=not faults))
 
 
@@ -360,6 +374,8 @@ def _start_shrinker(
 
     timed_plan = at_their_times(plan, stored)
     shrinker = shrinker_of(timed_plan, stored)
+    # Each shortcut tries smaller plans, and returns True if it has adopted one that fails. The
+    # proof is the operations that the checker cites; "own workers" gives each its own client.
     shortcuts = [
         shrinker.drop_all_operations,
         shrinker.keep_proof,

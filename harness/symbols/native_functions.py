@@ -1,8 +1,11 @@
 """Finds the places of a program in C, C++ or Rust: the addresses at which threads can be paused.
 
-Only the project's own code (`OWN_PACKAGE`) and the packages that `dependencies.py` chooses get
-places.
-Symbols give the entry of each function, and DWARF the first instruction of each source line.
+Only the project's own code (`OWN_PACKAGE`) and some of its dependencies get places. `packages_in`
+learns from the machine code which dependencies sync files or take locks, and `choose` picks among
+those, and adds the ones that the user has `named`. An `Image` is the executable file.
+
+`symbols_of` lists the functions. If the program has DWARF debug information, `with_lines` makes the
+first instruction of each source line a place. Otherwise `without_lines` has only function entries.
 
 A *symbol* is a function in the machine code, and may contain several inlined source functions.
 DWARF has a line table for each compilation *unit*, whose *rows* are (address, file, line).
@@ -35,7 +38,9 @@ _FOREIGN_NAME = re.compile(
 )
 # Functions of the standard library of Rust or C++, into which the project's code may be inlined.
 _LIBRARY_NAME = re.compile(r"<?(?:std|core|alloc)::")
+# Captures "foo" in "foo_server::main".
 _RUST_MAIN = re.compile(r"([^\W_]+)\w*::main")
+# Captures "foo" in "foo::run" and in "<&mut foo::Log as Write>::flush".
 _CRATE = re.compile(r"(?:<|&|mut |dyn )*(\w+)::")
 _STANDARD_CRATES = re.compile(
     r"std(?:_detect)?|core|alloc|panic_\w+|_*rustc\w*|compiler_builtins|hashbrown|gimli|addr2line"
@@ -63,6 +68,7 @@ def symbols_of(elf: ELFFile) -> Sequence[Symbol]:
     for table in tables:
         names = table.stringtable.data()
         for start, info, section, address, size in _SYMBOL.iter_unpack(table.data()):
+            # Section 0 means that the symbol is only imported.
             if size and section and info & _TYPE_BITS == _FUNCTION:
                 name = names[start : names.index(0, start)].decode(errors="replace")
                 # A ".cold" symbol is a rarely used part of a function, not an entry.
@@ -133,6 +139,7 @@ def without_lines(
 
     named: dependencies that get places in any case. lack: why there are no lines, for the user.
     """
+    # Only the names of Rust functions tell to which dependency they belong.
     crates = {symbol.name: _crate(symbol.name) for symbol in symbols} if _is_rust(symbols) else {}
     package_of = crates | {symbol.name: OWN_PACKAGE for symbol in _guess_project_symbols(symbols)}
     packages = packages_in(image, symbols, package_of.get) if crates else {}
@@ -158,16 +165,20 @@ def with_lines(
     """Return a program in which source lines are the places. Raises: NoLinesError."""
     packages: dict[str, Package] = {}
     if _is_rust(symbols):
-        foreign = dwarf.dependencies()
+        # Any crate that is neither a dependency nor in the standard library is the project's own.
+        dependencies = dwarf.dependencies()
         crates = ((symbol.name, _crate(symbol.name)) for symbol in symbols)
         crate_of = {
-            function: crate if crate in foreign else OWN_PACKAGE
+            function: crate if crate in dependencies else OWN_PACKAGE
             for function, crate in crates
             if crate
         }
         packages |= packages_in(image, symbols, crate_of.get)
+
+    # The calls of other dependencies are not analysed, so they get places only if they are named.
     for package in dwarf.compiled_dependencies():
         packages.setdefault(package, Package())
+
     units = dwarf.units_of(choose(packages, named))
     functions = _build_functions(image, symbols, units, dwarf.package_of)
     return Program(

@@ -1,10 +1,16 @@
 """The controller's connection to each node: it sends `init`, and answers for the services.
 
-The services are in the controller so that no fault of a node reaches them, as in Maelstrom.
+Maelstrom is a workbench whose nodes are programs that exchange JSON on their standard streams.
+Its services are in the controller so that no fault of a node reaches them, as in Maelstrom.
 
 *Services* are the stores that Maelstrom offers to nodes. *Greetings* are the requests `init` and
 `topology`, which a node gets after each start. The other end of a connection is the node's
-`bridge`.
+`bridge`, a program that starts the node and carries its messages. It sends lines of JSON:
+
+    {"dest": ..., ...}   the node's request to a service, which gets a reply
+    {"answer": body}     the node's answer to its next greeting
+    {"log": text}        a line that the node has logged
+    {"failure": text}    why the node has failed
 """
 
 from __future__ import annotations
@@ -21,14 +27,16 @@ from splitbrain.system_under_test.maelstrom.services import Services
 from splitbrain.util.linux import TCP_KEEP_IDLE
 
 NODE_LOGS = logging.getLogger("splitbrain.progress.nodes")
-"""At DEBUG, shows what nodes log. An option in the plan would also apply to `shrink`'s reruns."""
+"""If this logger is set to DEBUG, nodes forward their logs to it. The switch is not an option in
+the plan, because that would also apply to every rerun of `shrink`."""
 _RETRY_S = 0.1
 
 
 class Controller:
     """Keeps a connection to each node until `close`.
 
-    addresses, greetings: by the node's id; the requests that each life of a node begins with.
+    addresses: by a node's id, the address of its host.
+    greetings: by a node's id, the requests that it gets after each start.
     """
 
     def __init__(
@@ -37,13 +45,15 @@ class Controller:
         self._greetings = greetings
         self._services = Services()
         self._changed = threading.Condition()
+        """Guards the services, `_unanswered` and `_failures`, and wakes `await_nodes`."""
         self._closed = threading.Event()
         self._sockets: dict[str, socket.socket] = {}
         self._unanswered = {id_: [*requests] for id_, requests in greetings.items()}
+        """By node, the greetings still to be answered. Only the first start is checked."""
         self._failures: dict[str, str] = {}
-        for node in addresses.items():
+        for id_, address in addresses.items():
             threading.Thread(
-                target=self._stay_connected, args=node, name=node[0], daemon=True
+                target=self._stay_connected, args=(id_, address), name=id_, daemon=True
             ).start()
 
     def await_nodes(self, limit_s: float) -> tuple[str, str] | None:
@@ -67,6 +77,7 @@ class Controller:
                 connection.shutdown(socket.SHUT_RDWR)
 
     def _stay_connected(self, id_: str, address: str) -> None:
+        """Serve a node, and connect again whenever a fault has broken the connection."""
         while not self._closed.is_set():
             with contextlib.suppress(OSError, ValueError):
                 self._serve(id_, address)
@@ -78,7 +89,8 @@ class Controller:
             if self._closed.is_set():
                 return
             link.settimeout(None)
-            # A host that loses its power closes nothing, and then waits for `init`.
+            # A host that loses its power does not close the connection. Keep-alive probes, one a
+            # second, reveal that, so that we reconnect and greet the restarted node.
             link.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for option in (socket.TCP_NODELAY, TCP_KEEP_IDLE, socket.TCP_KEEPINTVL):
                 link.setsockopt(socket.IPPROTO_TCP, option, 1)

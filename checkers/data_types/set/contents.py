@@ -56,6 +56,78 @@ Items = Sequence[tuple[int, int]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReadResults:
+    """Which read returned which member.
+
+    Read r returned `members[offsets[r] : offsets[r + 1]]`. Conversely, member m was returned by
+    `readers[reader_offsets[m] : reader_offsets[m + 1]]`, which are in order.
+    """
+
+    offsets: Integers
+    members: Integers
+    reader_offsets: Integers
+    readers: Integers
+    has_repeats: bool
+    """Whether a read returned a member twice."""
+
+    @classmethod
+    def of(cls, offsets: Integers, members: Integers, count: int) -> ReadResults:
+        """Build from the members of each read. members: concatenated, all below `count`."""
+        shape = (len(offsets) - 1, count)
+        row_offsets = offsets.astype(np.int32) if len(members) < 2**31 else offsets
+        from scipy.sparse import csr_matrix  # noqa: PLC0415 - only judging needs it, not a run
+
+        # Converting the sparse matrix of reads and members from rows to columns lists the readers
+        # of each member. Its format is canonical unless a cell occurs twice.
+        matrix = csr_matrix(
+            (np.ones(len(members), np.bool_), members, row_offsets), shape=shape
+        ).tocsc()
+        return cls(
+            offsets=offsets,
+            members=members,
+            reader_offsets=matrix.indptr,
+            readers=matrix.indices,
+            has_repeats=not matrix.has_canonical_format,
+        )
+
+    @property
+    def member_count(self) -> Integers:
+        """By read, the number of members that it returned."""
+        return np.diff(self.offsets)
+
+    @property
+    def reader_count(self) -> Integers:
+        """By member, the number of reads that returned it."""
+        return np.diff(self.reader_offsets)
+
+    def get_members(self, read: int) -> Integers:
+        return self.members[self.offsets[read] : self.offsets[read + 1]]
+
+    def get_readers(self, member: int) -> Integers:
+        return self.readers[self.reader_offsets[member] : self.reader_offsets[member + 1]]
+
+    def min_over_readers(self, values: Integers, empty: int) -> Integers:
+        """Return for each member the least value among its readers. values: by read."""
+        return _reduce_groups(np.minimum, values[self.readers], self.reader_offsets, empty)
+
+    def min_over_members(self, values: Integers, empty: int) -> Integers:
+        """Return for each read the least value among its members. values: by member."""
+        return _reduce_groups(np.minimum, values[self.members], self.offsets, empty)
+
+    def max_over_members(self, values: Integers, empty: int) -> Integers:
+        return _reduce_groups(np.maximum, values[self.members], self.offsets, empty)
+
+
+def _reduce_groups(how: np.ufunc, values: Integers, starts: Integers, empty: int) -> Integers:
+    """Reduce each group of values to one; `empty` is the result for an empty group."""
+    by_group = np.full(len(starts) - 1, empty, np.int64)
+    nonempty = np.flatnonzero(np.diff(starts))
+    if len(nonempty):
+        by_group[nonempty] = how.reduceat(values, starts[nonempty])
+    return by_group
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Contents:
     """Sets as they were changed and read, in the time of `windows`.
 
@@ -119,6 +191,14 @@ class Contents:
         return self.history[int(rows[np.argmin(self.history.complete_index[rows])])]
 
 
+class _Members(NamedTuple):
+    """The member of each change (an add or a removal), and of each item that was read."""
+
+    by_change: Integers
+    by_item: Integers
+    total: int
+
+
 def extract_sets(history: History, adds_by: Sequence[str] = ADDS) -> Contents:
     """Build from a history of `add`, `remove` and `read`. adds_by: the operations that add."""
     windows = KeyWindows.of(history)
@@ -155,6 +235,7 @@ def extract_sets(history: History, adds_by: Sequence[str] = ADDS) -> Contents:
         np.minimum.at(least, members.by_change[among], values[among])
         return least
 
+    # An element may be added several times. Each member gets the earliest row and times.
     no_row = np.full(members.total, len(history))
     first_add = find_least(changes, is_add, no_row)
     first_possible_add = find_least(changes, is_possible_add, no_row)
@@ -176,14 +257,6 @@ def extract_sets(history: History, adds_by: Sequence[str] = ADDS) -> Contents:
         remove_rows=changes[is_possible_remove],
         member_by_remove=members.by_change[is_possible_remove],
     )
-
-
-class _Members(NamedTuple):
-    """The member of each change (an add or a removal), and of each item that was read."""
-
-    by_change: Integers
-    by_item: Integers
-    total: int
 
 
 def _drop_never_added(members: _Members, is_add: Booleans) -> _Members:
@@ -261,6 +334,14 @@ def _number_members(
     key, element: the key and the element of each change, as numbers.
     read_key, read_size: the key of each read, and how many items it returned.
     item: the elements that all reads returned, concatenated.
+
+    For example, 10 and 12 are added to the key 0, and 5 to the key 1. The lookup table is:
+
+        slot          0      1      2      3
+        key, element  0, 10  0, 11  0, 12  1, 5
+        member        0      none   1      2
+
+    An item that was read has no member if its slot is unused, or if it is outside its key's range.
     """
     key_count = 1 + max(int(key.max(initial=0)), int(read_key.max(initial=0)))
     low = np.full(key_count, _INT64.max)
@@ -316,6 +397,7 @@ def _index_reads(
 
     # Some read is wrong. Drop the items without a member, and repetitions within one read.
     read_by_item = np.repeat(np.arange(len(offsets) - 1), np.diff(offsets))
+    # Sorted by read and member, a repetition directly follows an equal item.
     order = np.lexsort((members, read_by_item))
     is_kept = members >= 0
     is_repeated = (np.diff(members[order]) == 0) & (np.diff(read_by_item[order]) == 0)
@@ -330,75 +412,3 @@ def _index_reads(
 
     read_results = ReadResults.of(kept_offsets, members[is_kept], count)
     return read_results, locate(members < 0), locate(~is_kept & (members >= 0))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ReadResults:
-    """Which read returned which member.
-
-    Read r returned `members[offsets[r] : offsets[r + 1]]`. Conversely, member m was returned by
-    `readers[reader_offsets[m] : reader_offsets[m + 1]]`, which are in order.
-    """
-
-    offsets: Integers
-    members: Integers
-    reader_offsets: Integers
-    readers: Integers
-    has_repeats: bool
-    """Whether a read returned a member twice."""
-
-    @classmethod
-    def of(cls, offsets: Integers, members: Integers, count: int) -> ReadResults:
-        """Build from the members of each read. members: concatenated, all below `count`."""
-        shape = (len(offsets) - 1, count)
-        row_offsets = offsets.astype(np.int32) if len(members) < 2**31 else offsets
-        from scipy.sparse import csr_matrix  # noqa: PLC0415 - only judging needs it, not a run
-
-        # Converting the sparse matrix of reads and members from rows to columns lists the readers
-        # of each member. Its format is canonical unless a cell occurs twice.
-        matrix = csr_matrix(
-            (np.ones(len(members), np.bool_), members, row_offsets), shape=shape
-        ).tocsc()
-        return cls(
-            offsets=offsets,
-            members=members,
-            reader_offsets=matrix.indptr,
-            readers=matrix.indices,
-            has_repeats=not matrix.has_canonical_format,
-        )
-
-    @property
-    def member_count(self) -> Integers:
-        """By read, the number of members that it returned."""
-        return np.diff(self.offsets)
-
-    @property
-    def reader_count(self) -> Integers:
-        """By member, the number of reads that returned it."""
-        return np.diff(self.reader_offsets)
-
-    def get_members(self, read: int) -> Integers:
-        return self.members[self.offsets[read] : self.offsets[read + 1]]
-
-    def get_readers(self, member: int) -> Integers:
-        return self.readers[self.reader_offsets[member] : self.reader_offsets[member + 1]]
-
-    def min_over_readers(self, values: Integers, empty: int) -> Integers:
-        """Return for each member the least value among its readers. values: by read."""
-        return _reduce_groups(np.minimum, values[self.readers], self.reader_offsets, empty)
-
-    def min_over_members(self, values: Integers, empty: int) -> Integers:
-        """Return for each read the least value among its members. values: by member."""
-        return _reduce_groups(np.minimum, values[self.members], self.offsets, empty)
-
-    def max_over_members(self, values: Integers, empty: int) -> Integers:
-        return _reduce_groups(np.maximum, values[self.members], self.offsets, empty)
-
-
-def _reduce_groups(how: np.ufunc, values: Integers, starts: Integers, empty: int) -> Integers:
-    """Reduce each group of values to one; `empty` is the result for an empty group."""
-    by_group = np.full(len(starts) - 1, empty, np.int64)
-    nonempty = np.flatnonzero(np.diff(starts))
-    if len(nonempty):
-        by_group[nonempty] = how.reduceat(values, starts[nonempty])
-    return by_group

@@ -16,6 +16,12 @@ write(2).
 Public methods take and return nodes, while the propagation works with ranks. It encodes a write as
 one integer, its *code*: `key * number of nodes + rank`. Among sorted codes, the writes that a query
 is about are a contiguous range.
+
+The work has three layers, each of which calls the next:
+
+1. `find_missed` decides how far back each query has to look.
+2. `_find_latest_missed` splits the writes in those ranges into batches of `BITS`.
+3. `_propagate_bits` answers the queries for one batch, in one pass over the edges.
 """
 
 from __future__ import annotations
@@ -167,7 +173,11 @@ class Ancestry:
         return read_index, write
 
     def _find_lowest_rank_from(self, nodes: Integers, new_rank: Integers) -> Integers:
-        """Return the lowest `self.rank` among each node and those that `new_rank` puts after it."""
+        """Return the lowest `self.rank` among each node and those that `new_rank` puts after it.
+
+        For example, if the new order has the old ranks 0, 3, 1, 2, the result for the node with the
+        old rank 3 is 1. A query with that source must now look back to rank 1.
+        """
         old_ranks_in_new_order = self.rank[_invert_permutation(new_rank)]
         suffix_minimum: Integers = np.minimum.accumulate(old_ranks_in_new_order[::-1])[::-1]
         return suffix_minimum[new_rank[nodes]]
@@ -198,6 +208,7 @@ class Ancestry:
         codes = codes[_mark_ranges(low, high, len(codes))]
         codes = codes[order_by((self._decode_rank(codes),))]
 
+        # Begin with two empty arrays, so that there is something to join even without a batch.
         no_answers = source[:0], source[:0]
         answers = [no_answers]
         for offset in range(0, len(codes), BITS):

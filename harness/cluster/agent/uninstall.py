@@ -2,6 +2,17 @@
 
 What is installed outside the harness's own folders is recorded, and existing files are saved first.
 Each line of the list is on disk before the change that it describes is made.
+
+`record` writes that list (`LIST`), and `restore` undoes it backwards. For example:
+
+    change                             undo
+    the folder /opt/db is created      remove-empty, since others may put files there
+    the file /opt/db/run is created    remove
+    /etc/db.conf is overwritten        put-back, from its copy in `KEPT`
+
+The harness's own folders are simply deleted. They hold the agent (`PROGRAM`), the logs (`LOGS`),
+and state that survives a reboot (`LASTING`) or does not (`VOLATILE`). A function that takes a
+`request` is a command of the controller, with JSON objects as its argument and its result.
 """
 
 from __future__ import annotations
@@ -55,13 +66,16 @@ def end_run() -> dict[str, Any]:
     is "left" on the node.
     """
     undone = watchdog.heal()
-    names = [name for name in daemon_records.list_started() if daemon_records.pids(name)]
-    # End the dead daemons too, since their keepers may be about to restart them.
+    running = [name for name in daemon_records.list_started() if daemon_records.pids(name)]
+    # End the dead daemons too, since their keepers (parent processes) may restart them.
     daemons.end({"names": daemon_records.list_started()})
     disk.uncover()  # unmounts the file systems that inject disk faults
-    for process in (log_follower.RECORD, paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
-        background.stop(process)
-    return {"undone": undone, "ended": names, "left": ownership.remove_data()}
+
+    # Stop the agent's background processes, each of which is identified by a file. They follow
+    # logs, find data folders, count packets, and heal the node if the controller disappears.
+    for process_file in (log_follower.RECORD, paths.FINDER, paths.OBSERVER, paths.WATCHDOG):
+        background.stop(process_file)
+    return {"undone": undone, "ended": running, "left": ownership.remove_data()}
 
 
 def _remove(folder: Path) -> None:
@@ -80,8 +94,8 @@ def _remove(folder: Path) -> None:
 def _remove_volatile() -> None:
     """Remove what a reboot would have removed.
 
-    The folder is renamed first. The controller is still renewing its lease, and would otherwise
-    create the lease file in the folder again while we empty it.
+    The folder is renamed first. The controller is still renewing its lease, the file that shows
+    that it is alive, and would otherwise create that file again while we empty the folder.
     """
     with contextlib.suppress(FileNotFoundError):
         gone = paths.VOLATILE.rename(paths.VOLATILE.with_name(f".splitbrain-{os.getpid()}"))
@@ -90,7 +104,7 @@ def _remove_volatile() -> None:
 
 def record(request: dict[str, Any]) -> dict[str, Any]:
     """Record "files" that will be written and "trees" that will be created, as absolute paths."""
-    recorded = {item["path"] for item in _items()}
+    recorded = {change["path"] for change in _read_changes()}
     for path in map(Path, request["files"]):
         if str(path) not in recorded:
             _record_parents(path)
@@ -108,7 +122,7 @@ def restore(spared: Collection[str] = ()) -> list[str]:
     spared: trees that stay, and stay recorded, with the folders that were created for them.
     """
     failed = []
-    items = _items()
+    changes = _read_changes()
     staying = {str(path) for tree in spared for path in (Path(tree), *Path(tree).parents)}
 
     # The list may be from a dead run of release 0.4.0, which also listed inferred data folders.
@@ -116,18 +130,20 @@ def restore(spared: Collection[str] = ()) -> list[str]:
     guessed = [
         path for folders in (paths.read_json(paths.GIVEN_DATA) or {}).values() for path in folders
     ]
-    for item in reversed([item for item in items if item["path"] not in staying]):
-        is_guess = item["path"] in guessed and Path(item["path"]).is_dir()
+    for change in reversed([change for change in changes if change["path"] not in staying]):
+        is_guess = change["path"] in guessed and Path(change["path"]).is_dir()
         try:
             _undo(
-                "remove-empty" if is_guess else item["undo"], Path(item["path"]), item.get("kept")
+                "remove-empty" if is_guess else change["undo"],
+                Path(change["path"]),
+                change.get("kept"),
             )
         except OSError as error:
-            failed.append(f"{item['path']}: {error.strerror}")
+            failed.append(f"{change['path']}: {error.strerror}")
     LIST.unlink(missing_ok=True)
-    for item in items:
-        if item["path"] in staying:
-            _append(item)
+    for change in changes:
+        if change["path"] in staying:
+            _append(change)
     return failed
 
 
@@ -150,8 +166,8 @@ def _record_file(path: Path) -> None:
     KEPT.mkdir(parents=True, exist_ok=True)
     name = str(len(list(KEPT.iterdir())))
     shutil.copy2(path, KEPT / name, follow_symlinks=False)
-    about = path.lstat()
-    os.chown(KEPT / name, about.st_uid, about.st_gid, follow_symlinks=False)
+    status = path.lstat()
+    os.chown(KEPT / name, status.st_uid, status.st_gid, follow_symlinks=False)
     _append({"path": str(path), "undo": "put-back", "kept": name})
 
 
@@ -161,12 +177,12 @@ def _record_parents(path: Path) -> None:
         _append({"path": str(parent), "undo": "remove-empty"})
 
 
-def _append(item: dict[str, Any]) -> None:
+def _append(change: dict[str, Any]) -> None:
     LIST.parent.mkdir(parents=True, exist_ok=True)
-    paths.append_json(LIST, item)
+    paths.append_json(LIST, change)
 
 
-def _items() -> list[dict[str, Any]]:
+def _read_changes() -> list[dict[str, Any]]:
     records = []
     for line in paths.read_text(LIST).splitlines():
         with contextlib.suppress(ValueError):  # a partial last line after a power cut

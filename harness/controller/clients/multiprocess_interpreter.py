@@ -1,6 +1,15 @@
 """The interpreter whose clients are spread over several processes.
 
 One thread steps the generator and writes the journal. All waiting happens in the client processes.
+
+An *interpreter* takes operations from a workload's generator, and has clients perform them. The
+base class decides what each worker does and when. This class only carries the operations:
+
+1. The base class journals an operation and calls `_perform`, which queues it for a process.
+2. The base class keeps calling `_receive`, which sends the queues and reads the answers.
+3. `_handle_messages` passes each answer back to the base class.
+
+A *frame* is a record of the journal in its encoded form. The inherited `_lock` is the journal's.
 """
 
 from __future__ import annotations
@@ -36,6 +45,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
     assigned to the nodes in turn, so this spreads each process's clients over the nodes. If a
     process dies, the outcomes of its operations are unknown, and a new process replaces it.
 
+    program: how many processes to start, and the settings (`assignment`) that each one gets.
     Raises: HarnessError when the processes cannot create clients.
     """
 
@@ -87,7 +97,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
             self._receive(0)
         with self._lock:
             self._closed = True
-            self._end_phase(cut=True)
+            self._end_phase(cut=True)  # also drops operations that were planned for later
 
         close_all(self._processes)
         os.close(self._stop_reader)
@@ -102,6 +112,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
             self._receive(WATCH_S)
 
     def _perform(self, worker: Worker, frame: bytes) -> None:
+        """Queue a worker's operation, which is identified by the index of its Invoke record."""
         index = worker.invoke_index
         assert index is not None
         self._in_flight[index] = worker
@@ -112,6 +123,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
         )
 
     def _receive(self, timeout_s: float) -> None:
+        """Send the queued operations, wait up to `timeout_s` for messages, and handle them."""
         with self._lock:  # another thread adds the operations of a test
             for process in self._processes:
                 process.send()
@@ -129,16 +141,18 @@ class MultiprocessInterpreter(RealTimeInterpreter):
             message, frame = messages.popleft()
             if isinstance(message, Complete):
                 self._handle_completion(message, frame)
-            elif isinstance(message, Opened):
+            elif isinstance(message, Opened):  # a client has connected, or failed to
                 self._handle_open(message.invoke, message.is_open)
-            elif isinstance(message, Ready):
+            elif isinstance(message, Ready):  # the process has started
                 process.mark_ready(message)
             elif isinstance(message, ClientException):
                 self.exceptions.add_formatted(message)
             else:
+                # A note, or a message that a server pushed, only needs to be recorded.
                 self._journal.append_frame(frame, type(message))
 
     def _replace(self, process: ClientProcess) -> None:
+        """Restart a process that died, and end its open operations with an unknown outcome."""
         exit_text = process.replace()
         with self._lock:
             text = f"a client process died, and another takes its place: {exit_text}"
@@ -166,6 +180,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
 
     def _listen(self) -> None:
         try:
+            # The wait returns True for the byte that stops us, and False for a message.
             while not wait_for_event(self._stop_reader, self._processes):
                 self._receive(0)
         except Exception as error:  # noqa: BLE001 - the next phase raises it

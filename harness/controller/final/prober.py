@@ -68,8 +68,11 @@ class Prober:
         self._workers = workers
         self._run = run
         self._meanings = workers.meanings
+        """By kind of operation, whether it reads or writes. A *kind* is an operation's name, except
+        that read-only and writing transactions are separate kinds."""
         # With fewer clients than nodes, only the first nodes have a client.
         self._nodes = load.nodes[: load.concurrency]
+        # `unfinished` has the load's generator as it was when the main phase ended.
         self._resumed_load = ResumedLoad(workers.unfinished, self._meanings, self._nodes)
         # Retried writes need values that the load has not written. Built-in workloads number their
         # values, and make no more of them than operations, so these start well above that count.
@@ -96,6 +99,7 @@ class Prober:
         node probes and the sample of keys. Later rounds repeat what still fails, and what the round
         before had no time for.
         """
+        # `service` is the history so far, classified by which node served what, and when.
         service = checklist.service
         node_probes = [*probes.plan_node_probes(checklist)]
         key_probes = [*probes.plan_failing_key_probes(checklist)]
@@ -116,6 +120,7 @@ class Prober:
         else:
             chosen = self._select_still_useful(node_probes, key_probes, service)
 
+        # A lock is stuck if it is still refused after its confirmed release.
         chosen += probes.plan_stuck_lock_probes(checklist)
         chosen += [probe for probe in self._postponed if probe not in chosen]
         return [probe for probe in chosen if self._can_perform(probe)]
@@ -136,7 +141,8 @@ class Prober:
     def _needs_new_sample(self, service: Service) -> bool:
         """Return whether keys were never sampled, or a node has come back since.
 
-        The return of a node may do harm. `rejoined_ns` is when the last one came back.
+        The return of a node may break keys that worked without it, so earlier successes prove
+        nothing. `rejoined_ns` is when the last node came back.
         """
         return self._rejoined_ns_at_sampling != service.rejoined_ns
 
@@ -175,6 +181,7 @@ class Prober:
         kinds = {probe.kind for probe in direct if not probe.steps}
         self.direct_kinds |= {kind for kind in kinds if self._meanings[kind].writes}
 
+        # `Retries` is the generator that hands the attempts to the clients.
         retries = Retries(
             self._repeat_on_new_keys(direct),
             self._make_retry,

@@ -1,7 +1,15 @@
-"""Keeps the one reading of the replicas that the checkers get.
+"""Decides which dumps of the replicas the checkers get.
 
-A later write may overwrite a difference between replicas. So the earliest reading counts: one that
-found a problem during the load, or the one before the final phase writes, or the one at the end.
+A *reading* fetches the data of every replica, to compare them. Replicas have *diverged* if their
+contents conflict, and one is *stuck* if it stays behind the others without advancing.
+
+A later write may overwrite a difference. So the checkers get the first of these that exists:
+
+1. A reading during the load that found such a problem (`keep_failed_check`).
+2. The reading before the final phase retries writes (`read_before_writes`).
+3. A reading at the end of the run (`collect`).
+
+After such a problem the system is not `is_reusable`: the next run must start it afresh.
 """
 
 from __future__ import annotations
@@ -31,6 +39,7 @@ class ReplicaEvidence:
     def read_before_writes(self) -> None:
         """Read the replicas now, since a retried write may overwrite what differs."""
         run = self._run
+        # Replicas are compared only if there are several, and the system offers `read_replica`.
         if not self._dumps and compares_replicas(run.system, run.cluster.topology):
             with run.failures.catching_errors():
                 self._dumps = self._read()
@@ -40,9 +49,12 @@ class ReplicaEvidence:
         return self._dumps or self._read()
 
     def make_reader(self) -> ReplicaReader:
+        """Return a reader that polls the replicas until they are equal or certainly differ."""
         run = self._run
         return ReplicaReader(
+            # Calls into a user's own code need a time limit.
             has_users_system=is_users(run.system),
+            # Before this time, no replica counts as stuck unless the system says it has settled.
             settled_by_s=run.healed_s + run.make_settler().declared_limit_s(),
             system=run.system,
             topology=run.cluster.topology,

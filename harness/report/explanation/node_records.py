@@ -1,7 +1,14 @@
 """Dates the records of the nodes' traces by the run's clock.
 
-A record has its node's wall clock, which is right unless a fault skews it. On a node with such a
-fault the monotonic clock gives a rough time. If no skew lies near that, the wall clock counts.
+Reports show records beside operations and faults, which the controller times by the run's clock.
+A record has only its node's clocks: the wall clock "wall_ns", and the monotonic clock "boot_ns".
+Its time on the run's clock is a `Span`, from the earliest possible time to the latest:
+
+    the node's wall clock was                    the span is
+    never skewed by a fault                      exact, from the wall clock
+    skewed, but not near the time of the record  exact, from the wall clock
+    perhaps skewed at that time                  rough, from the monotonic clock
+    skewed, and the node also rebooted           unknown, since a reboot resets the monotonic clock
 """
 
 from __future__ import annotations
@@ -25,9 +32,11 @@ class NodeRecords:
     def __init__(self, evidence: Evidence, faults: Iterable[FaultLife]) -> None:
         self._traces = evidence.traces or {}
         self._epoch_ns = evidence.epoch_ns
+        """The wall-clock time at which the run's clock was 0; None if it was not recorded."""
         self._offsets: dict[str, int] = {}
         """By node, how wrong its clock was before any fault."""
         for _, sample in evidence.clocks or ():
+            # Only a node's first sample counts, and only if it exceeds the error of measurement.
             is_off = abs(sample.offset_ns) > sample.uncertainty_ns
             self._offsets.setdefault(sample.node, sample.offset_ns if is_off else 0)
         held = [fault for fault in faults if fault.took_hold]
@@ -35,7 +44,7 @@ class NodeRecords:
         self.skewed = nodes_hit(held, Effect.CHANGES_CLOCKS)
         """Nodes whose wall clocks were wrong at some time."""
         self._rebooted = nodes_hit(held, Effect.REBOOTS)
-        self._first: dict[str, Record] = {}
+        self._first_records: dict[str, Record] = {}
 
     def list_dated(self, node: str, events: Collection[str]) -> Iterator[tuple[Span, Record]]:
         """Yield a node's records of some events in order, except those that cannot be dated."""
@@ -49,14 +58,19 @@ class NodeRecords:
             case {"node": str(node), "wall_ns": int()} if isinstance(proof, dict):
                 return self.span_at(node, proof)
             case {"node": str(node), "event": str(event), "seq": int(seq), "boot": str(boot)}:
-                # The proof has no time, so look up the full record in the trace.
+                # The proof has no time, so look up the full record in the trace. It is identified
+                # by the start of the daemon ("boot") and its sequence number.
                 for span, record in self.list_dated(node, [event]):
                     if (record.get("seq"), record.get("boot")) == (seq, boot):
                         return span
         return None
 
     def can_date(self, node: str, time_ns: int | None) -> bool:
-        """Return whether it is known which of a node's records came before a time, or the end."""
+        """Return whether it is known which of a node's records came before a time, or the end.
+
+        time_ns: None stands for the end of the run. For a time during a skew the answer is False,
+        because the records around it have only rough times.
+        """
         if node not in self.skewed:
             return self._epoch_ns is not None
         skews = (fault for fault in self._skews if node in fault.hit(Effect.CHANGES_CLOCKS))
@@ -72,10 +86,10 @@ class NodeRecords:
     def span_at(self, node: str, record: Record) -> Span | None:
         """Return when a record of a node's trace was written; None if that is not known."""
         if node in self.skewed:
-            rough = self._by_monotonic_clock(node, record)
+            rough_span = self._by_monotonic_clock(node, record)
             skews = (fault for fault in self._skews if node in fault.hit(Effect.CHANGES_CLOCKS))
-            if rough is None or any(fault.overlaps(*rough) for fault in skews):
-                return rough
+            if rough_span is None or any(fault.overlaps(*rough_span) for fault in skews):
+                return rough_span
         time_ns = self.of_true_clock(node, record.get("wall_ns"))
         return None if time_ns is None else Span(time_ns, time_ns)
 
@@ -87,14 +101,14 @@ class NodeRecords:
         """
         if node in self._rebooted or node not in self._traces:  # a reboot resets that clock
             return None
-        if node not in self._first:
-            self._first[node] = next(iter(self._traces[node].records), {})
-        first = self._first[node]
+        if node not in self._first_records:
+            self._first_records[node] = next(iter(self._traces[node].records), {})
+        first = self._first_records[node]
         first_ns = self.of_true_clock(node, first.get("wall_ns"))
-        then_ns = first.get("boot_ns")
-        now_ns = record.get("boot_ns")
-        if first_ns is None or not isinstance(then_ns, int) or not isinstance(now_ns, int):
+        first_boot_ns = first.get("boot_ns")
+        boot_ns = record.get("boot_ns")
+        if first_ns is None or not isinstance(first_boot_ns, int) or not isinstance(boot_ns, int):
             return None
-        time_ns = first_ns + now_ns - then_ns
-        error_ns = round(DRIFT * abs(now_ns - then_ns))
+        time_ns = first_ns + boot_ns - first_boot_ns
+        error_ns = round(DRIFT * abs(boot_ns - first_boot_ns))
         return Span(time_ns - error_ns, time_ns + error_ns)

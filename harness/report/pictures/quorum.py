@@ -8,6 +8,13 @@ The coordinator is the node that performs an operation for a client. It records 
 and "answered" for a read. A replica records "stored" when its versions of a key change, and
 "buried" when it removes a tombstone. Siblings are concurrent versions of one key. A hint is a copy
 that a node keeps for a replica that cannot be reached.
+
+A picture is a table in the report of an anomaly. `read_picture` has a column for each of the last
+few operations. `write_picture` follows one write, here a 5 that was lost:
+
+    replica  write of 5           held then  held at the end
+    n1       acknowledged         5          4
+    n2       sent, no answer yet  4          4
 """
 
 from __future__ import annotations
@@ -63,6 +70,7 @@ class _Record(msgspec.Struct):
     value: Any = None
     deleted: bool = False
     dot: tuple[str, int] | None = None
+    """The version that a write created. `dots` has those that a read returned."""
     dots: tuple[tuple[str, int], ...] | None = None
     versions: tuple[_Version, ...] = ()
     hint_for: str | None = msgspec.field(default=None, name="for")
@@ -75,13 +83,18 @@ class _Record(msgspec.Struct):
     """The replicas whose answers a read counted."""
     needed: int = 0
     stamp: int | None = None
+    """A write's timestamp."""
     context: VectorClock | None = None
     """The writes that the writer had seen. `seen` is the same for a replica."""
     seen: VectorClock | None = None
 
     @property
     def sets_versions(self) -> bool:
-        """Whether `versions` is what the replica holds from now on."""
+        """Whether `versions` is what the replica holds from now on.
+
+        A "boot" record has no versions, and so resets the replica. The node then records "stored"
+        for all that it has found on its disk.
+        """
         return self.event in ("stored", "buried", "boot") and not self.hint_for
 
 
@@ -281,6 +294,7 @@ def write_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Picture
         if isinstance(proof, dict) and event_of(proof) == "acked"
     )
     record = next(acks, None)
+    # `span` has the earliest and the latest time at which the record may have been written.
     if (span := account.records.span_of(record)) is None:
         return None
     write = msgspec.convert(record, _Record)
