@@ -5,6 +5,15 @@ file system (`fault_fs`) is mounted over it, which stores the files in the folde
 
 `fail` writes the combined effect of all layers to the file `TABLE`, which that file system reads.
 It then proves that the fault took hold, by a test write that fails or is slow.
+
+A fault has these fields:
+
+    full            writes that need space are cut short, or fail with ENOSPC
+    read_only       changes fail with EROFS
+    error           the share of writes and syncs that fail with EIO
+    drops_unsynced  `error` applies only to syncs
+    slow_ms         the extra time for each read, write and sync
+    hangs           no sync returns until the disk is healed
 """
 
 from __future__ import annotations
@@ -28,6 +37,7 @@ INTENT = "disk"
 ARMED = paths.VOLATILE / "disks-armed"
 TABLE = paths.VOLATILE / "disk-faults.json"
 FOLDERS = paths.LASTING / "disks.json"
+"""Lists the covered folders. Unlike the files in `VOLATILE`, it survives a reboot."""
 _SYNCING_PROCESS = paths.VOLATILE / "syncing-probe.json"
 _LONGEST_MEASURED_MS = 200.0
 """Longer delays are not measured, since a test write would suffer several of them. It is proof
@@ -67,8 +77,11 @@ def make_folder(folder: Path) -> None:
     if not ARMED.exists() or background.running(record) is not None:
         return
     with errors_as(RefusedError, f"the file system for disk faults cannot be mounted on {folder}"):
+        # Open the real folder before the mount hides it: the file system stores its files there.
         base = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         device = fuse_protocol.mount(folder)
+
+    # A forked process serves the mount, with its own copies of both descriptors.
     program = fault_fs.DataDisk(device, base, TABLE, _get_delay_mark(folder))
     background.start(record, program.run, keep=(device, base))
     os.close(device)
@@ -84,18 +97,22 @@ def list_covered() -> list[str]:
 def fail(request: dict[str, Any]) -> dict[str, Any]:
     """Make the disks fail as a layer asks; return the result of a write to each data folder.
 
-    request: "layer"; "fault", with the fields of `DiskFault` and "hangs"; "required": whether there
-        must be a data folder; "measures": whether even a long delay is proved by a whole write.
+    request: "layer", the layer's name; "fault"; "required": whether there must be a data folder;
+        "measures": whether even a long delay is proved by a whole write.
     """
     if request["required"] and not list_covered():
         raise RefusedError(
             "no daemon here has a data folder on a disk that can fail: see `data_dirs`"
         )
+
+    # A call that an earlier fault has delayed must not count as proof of this one.
     for folder in list_covered():
         _get_delay_mark(Path(folder)).unlink(missing_ok=True)
-    faults = _union(_LAYERS.add(request["layer"], request["fault"]))
+    faults = _combine_faults(_LAYERS.add(request["layer"], request["fault"]))
+
+    # If a test write would take too long, wait only until some call is being delayed.
     is_long = faults["slow_ms"] > _LONGEST_MEASURED_MS and not request.get("measures")
-    if (faults["hangs"] or is_long) and not _errors(faults):
+    if (faults["hangs"] or is_long) and not _list_error_names(faults):
         return {"folders": {folder: _await_held_call(Path(folder)) for folder in list_covered()}}
     return {"folders": {folder: _await_effect(Path(folder), faults) for folder in list_covered()}}
 
@@ -106,21 +123,22 @@ COMMANDS = {"disk-reason": reason, "disk-arm": arm, "disk": fail}
 def _apply(layers: dict[str, Any]) -> None:
     """Publish the layers' effect. When errors end, allow each daemon one automatic restart."""
     before = paths.read_json(TABLE)
-    faults = _union(layers)
+    faults = _combine_faults(layers)
     if layers:
         paths.write_whole(TABLE, json.dumps(faults))
     else:
         TABLE.unlink(missing_ok=True)
-    if before and _errors(before) and not _errors(faults):
+    if before and _list_error_names(before) and not _list_error_names(faults):
         for name in daemon_records.list_started():  # one that met an error may take a while to exit
             keeper.restart_once(name)
 
 
+# `Layers` stores the active faults, and calls `_apply` with all of them after each change.
 _LAYERS = Layers(INTENT, _apply)
 heal = _LAYERS.heal
 
 
-def _union(layers: dict[str, Any]) -> dict[str, Any]:
+def _combine_faults(layers: dict[str, Any]) -> dict[str, Any]:
     """Return the combined effect of all layers.
 
     Delays add up. Error rates combine as independent chances: 0.5 and 0.5 give 0.75. The errors of
@@ -139,7 +157,7 @@ def _union(layers: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _errors(faults: dict[str, Any]) -> set[str]:
+def _list_error_names(faults: dict[str, Any]) -> set[str]:
     """Return the names of the errors that writes may end with."""
     errors = {"full": "ENOSPC", "read_only": "EROFS", "error": "EIO", "sync_error": "EIO"}
     return {name for fault, name in errors.items() if faults.get(fault)}
@@ -182,7 +200,7 @@ def _await_effect(folder: Path, faults: dict[str, Any]) -> dict[str, Any]:
     With a low error rate this takes many writes. If no write shows the fault within
     `_EFFECT_LIMIT_S`, the result has the key "unproved" with an explanation.
     """
-    expected_errors = _errors(faults)
+    expected_errors = _list_error_names(faults)
     deadline = time.monotonic() + scale_by_pace(_EFFECT_LIMIT_S)
     while True:
         outcome = probe(folder, is_full=faults["full"])
@@ -193,7 +211,8 @@ def _await_effect(folder: Path, faults: dict[str, Any]) -> dict[str, Any]:
             expected = " or ".join(sorted(expected_errors)) or f"{faults['slow_ms']:g} ms"
             return {**outcome, "unproved": f"no write came to {expected}"}
         if faults["full"]:
-            os.utime(TABLE)  # the daemon has just freed space; this fills the disk again
+            # The daemon has just freed space. Touching the table fills the disk again.
+            os.utime(TABLE)
 
 
 def _await_held_call(folder: Path) -> dict[str, Any]:

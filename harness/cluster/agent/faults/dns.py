@@ -6,6 +6,9 @@ an /etc/resolv.conf that names it and an /etc/hosts with only the node itself; p
 other servers themselves are redirected by an nftables rule. The files are covered by bind mounts
 and remain unchanged under them; a reboot removes mounts, rule and server. The files of a container
 cannot be covered: there the rule alone has to work.
+
+A fault has three fields, which apply to every name: "silent" (give no answer), "delay_ms" (answer
+so much later) and "address" (if it is not null, answer with this address).
 """
 
 from __future__ import annotations
@@ -30,26 +33,32 @@ from ..network import expiry
 from ..tool import RefusedError, errors_as, nft, run_tool
 
 INTENT = "dns"
+"""The name under which the node records that it must be healed of a DNS fault."""
 ADDRESS = "127.53.53.53"
 TABLE = paths.VOLATILE / "dns.json"
 """The settings that the name server reads for each query: see `answer`."""
 SERVER = paths.VOLATILE / "dns-server.json"
+"""Identifies the background process of the name server."""
 COVERS = paths.VOLATILE / "dns"
+"""The folder of the files that are mounted over those in /etc."""
 PROBE = "splitbrain-probe.test"
 """The name that is looked up to prove the fault, if no other node has a name."""
 MARK = 0x53504C54
 """Set on packets of the agent's own queries, which must not be redirected back to it."""
 PORT = 53
-_A = 1
-_AAAA = 28
-_SERVER_FAILURE = 2
-_UPSTREAM_S = 2.0
-_SILENCE_S = 30.0
-_TTL_S = 0
-_HEAD = struct.Struct(">6H")
-_POINTER_TO_QUESTION = 0xC00C
+_FORWARD_LIMIT_S = 2.0
+_SILENT_CONNECTION_S = 30.0
+"""How long a TCP connection stays open without an answer."""
 _FILES = ("hosts", "resolv.conf", "nsswitch.conf")
 _NFT_TABLE = "ip splitbrain_dns"
+
+# The format of DNS messages; see RFC 1035, section 4.1.
+_HEAD = struct.Struct(">6H")  # id, flags, and the counts of questions and of three kinds of records
+_A = 1  # the type of a question for IPv4 addresses
+_AAAA = 28  # the same for IPv6
+_SERVER_FAILURE = 2  # the response code SERVFAIL
+_TTL_S = 0  # answers must not be cached
+_POINTER_TO_QUESTION = 0xC00C  # stands for the name at offset 12, right after the header
 
 # A separate program, since libc keeps its list of name servers for as long as a program runs.
 _LOOK_UP = """import json, socket, sys, time
@@ -82,18 +91,21 @@ def reason(_request: dict[str, Any]) -> dict[str, Any]:
 def fail(request: dict[str, Any]) -> dict[str, Any]:
     """Inject a DNS fault as a new layer; return the result of a test look-up as its proof.
 
-    request: "layer"; "fault", with the fields of `DnsFault`; "names": other nodes' addresses, which
-        can be looked up here meanwhile.
+    request: "layer", the layer's name; "fault"; "names", the other nodes' addresses by name, which
+        the name server knows in addition to those in /etc/hosts.
     """
     names = {name: [address] for name, address in request["names"].items()}
     is_first = background.running(SERVER) is None
     if is_first:
+        # Read the node's real settings, not covers that a dead name server has left behind.
         _uncover()
         table = {
             "names": {PROBE: [ADDRESS], **_read_hosts_file(), **names},
             "servers": _read_name_servers(),
         }
         paths.write_whole(TABLE, json.dumps(table))
+
+    # This puts the fault into `TABLE`, where the name server needs it for its first query.
     layers = _LAYERS.add(request["layer"], request["fault"])
     if is_first:
         _start_name_server()
@@ -121,6 +133,7 @@ def _apply(layers: dict[str, Any]) -> None:
         TABLE.unlink(missing_ok=True)
 
 
+# `Layers` stores the active faults, and calls `_apply` with all of them after each change.
 _LAYERS = Layers(INTENT, _apply)
 heal = _LAYERS.heal
 
@@ -219,6 +232,7 @@ def _redirect() -> str:
     destination_filter = "ip daddr 127.0.0.0/8 " if has_local_server else ""
     hook = "{ type nat hook output priority -100; policy accept; }"
     lines = [f"add table {_NFT_TABLE}", f"delete table {_NFT_TABLE}", f"add table {_NFT_TABLE}"]
+    # On Kubernetes, `expiry.guard` makes the rules expire if the agent is killed.
     lines += [f"add chain {_NFT_TABLE} output {hook}", *expiry.guard(_NFT_TABLE, "output")]
     for protocol in ("udp", "tcp"):
         queries = f"meta mark != {MARK} {destination_filter}{protocol} dport 53"
@@ -322,7 +336,7 @@ def _forward(server: str, message: bytes, *, stream: bool) -> bytes:
     """Forward a query to another name server. Raises: OSError when it does not answer."""
     family = socket.AF_INET6 if ":" in server else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM if stream else socket.SOCK_DGRAM) as upstream:
-        upstream.settimeout(_UPSTREAM_S)
+        upstream.settimeout(_FORWARD_LIMIT_S)
         upstream.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)
         upstream.connect((server, PORT))
         if stream:
@@ -362,7 +376,7 @@ class NameServer:
                 while True:
                     answered = answer(_read_message(stream), _read_settings(table), stream=True)
                     if answered is None:
-                        time.sleep(_SILENCE_S)
+                        time.sleep(_SILENT_CONNECTION_S)
                         return
                     stream.write(struct.pack(">H", len(answered)) + answered)
                     stream.flush()

@@ -27,7 +27,9 @@ from ..ptrace.file_calls import MACHINES, FileCalls
 from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
 
 INTENT = "file-trap"
+"""The name under which the node records that it has a trap to remove."""
 _KIND = "file_trap"
+"""The name of this module, in which the tracer looks up the class `JOB`."""
 _LEAST_KERNEL = [5, 3]
 _LEARNING_S = 0.3
 """For this long after the first matching call, no call counts as rare, because even frequent calls
@@ -55,8 +57,19 @@ def reason(_request: dict[str, Any]) -> dict[str, Any]:
 def trap(request: dict[str, Any]) -> dict[str, Any]:
     """Set the trap of a layer, unless it is already set, and return its state.
 
-    The request has "layer", "seed" and the fields of `FileTrap`. The answer has "call" and "file"
-    once the daemon is frozen at a call. Until then it has "waits", with the reason.
+    The request has "layer", "seed" and these settings:
+
+        daemon    whose calls are watched; null for all daemons
+        call      the sort of call, such as "write" or "sync", or "any"
+        files     a pattern for the name of the file
+        nth       which of the matching calls is held, counted from 1
+        rare_s    for so many seconds only rare calls count; with 0, all do
+        at_start  whether the daemon is restarted first, so that calls count from its start
+        after     whether the call is held after it has taken effect, rather than before
+        hold_ms   how long the other threads go on while the call is held
+
+    The answer has "call" and "file" once the daemon is frozen at a call. Until then it has
+    "waits", with the reason.
     """
     if INTENT not in paths.intents():
         paths.intend(INTENT)
@@ -75,7 +88,7 @@ def heal(layer: str | None) -> list[str]:
 
 
 class Choice:
-    """Decides which call is held; see `FileTrap`."""
+    """Decides which call is held. wanted: the request that `trap` describes."""
 
     def __init__(self, wanted: dict[str, Any]) -> None:
         self._settings = wanted
@@ -136,6 +149,8 @@ class Trap:
         self.daemons = [n for n in daemon_records.known() if request["daemon"] in (None, n)]
         self.held: set[int] = set()
         self.stops_at_calls = True
+
+        # Data may be given by a pattern such as /data/*.log, of which only the folder is used.
         places = map(daemon_records.split_place, daemon_records.data_folders(request["daemon"]))
         folders = [top for top, _ in places if Path(top).exists()]
         # A crash in the middle of a change can damage the file, so the trap is limited to files
@@ -152,10 +167,13 @@ class Trap:
         self._freeze_at_s = math.inf
 
     def handle_stop(self, stop: Stop, now_s: float) -> None:
+        """Hold a thread that has stopped, if it is at the chosen call or the trap is frozen."""
         if stop.daemon not in self.daemons:
             return
         if self._chosen_call is None and stop.kind == CALL:
             self._consider_call(stop, now_s)
+
+        # A thread stops twice for each call: on entering it (`CALL`), and on leaving (`RETURN`).
         is_holding_point = stop.kind == (RETURN if self._settings["after"] else CALL)
         if stop.thread == self._chosen_thread and is_holding_point and not self.held:
             self._freeze_at_s = now_s + self._settings["hold_ms"] / 1000
@@ -164,6 +182,7 @@ class Trap:
             self.held.add(stop.thread)
 
     def advance(self, now_s: float) -> float:
+        """Tell the tracer whether to stop at calls, and return when to be called again."""
         is_frozen = now_s >= self._freeze_at_s
         # Threads must stop at system calls in the phases Waiting (nothing is held yet) and Frozen.
         self.stops_at_calls = is_frozen or not self.held

@@ -1,13 +1,13 @@
-"""Decides what still fits on the full disk of `fault_fs`.
+"""Decides what still fits on a full disk, for the FUSE file system that simulates one.
 
 A real disk fills up in the middle of a write: it takes what fits into the last free pages and the
-file's last block, and only the next call fails. So does this one. Its blocks are the smallest that
-file systems have, or a log of short records would often outlast the fault in its last block. Space
-that a program frees during the fault can be used again.
+file's last block, and only the next call fails. To imitate that, the first write that does not fit
+is *torn*: about half of it is written. For example, of 20,000 bytes for an empty file, two pages
+(8,192 bytes) are written, and the next append fails with ENOSPC.
 
-The first large write gets half of its pages. As on ext4, a program can still overwrite data, use
-space from `fallocate`, and create empty files and links. It can also reuse the space that it frees
-by deleting, truncating or punching holes, until another disk fault starts or ends on that node.
+As on ext4, a program can still overwrite data, use space from `fallocate`, and create empty files
+and links. It can also reuse the space that it frees by deleting, truncating or punching holes,
+until another disk fault starts or ends on that node.
 
 Unlike on ext4, lengthening a file by `truncate` needs free space, while writes into holes and new
 directory entries need none. Each data directory counts its free space separately.
@@ -20,6 +20,8 @@ import math
 import os
 
 _BLOCK_BYTES = 512
+"""The smallest block that file systems have. With a larger one, a log of short records would often
+fit into its last block for the whole fault, and never get an error."""
 PAGE_BYTES = 4096
 
 
@@ -29,8 +31,9 @@ class FreeSpace:
     def __init__(self) -> None:
         self.is_full = False
         self.free_bytes = 0
-        self._has_run_out = False
-        """Whether a write has taken the last free pages."""
+        """While the disk is full, the space that programs have freed and not used again."""
+        self._has_torn_write = False
+        """Whether a write has been torn since the disk became full."""
         self._reserved: dict[int, int] = {}
         """By inode, where the space from `fallocate` ends. That may be past the end of the file."""
 
@@ -38,7 +41,7 @@ class FreeSpace:
         """Fill the disk, including the space that was freed so far, or end the fault."""
         # Keep the flag only if the disk was already full: each fault tears one large write.
         if not self.is_full:
-            self._has_run_out = False
+            self._has_torn_write = False
         self.is_full = is_full
         self.free_bytes = 0
 
@@ -59,6 +62,7 @@ class FreeSpace:
 
     def shrink(self, file: os.stat_result, end: int) -> None:
         """Free the space that a file had beyond an offset."""
+        # A sparse file occupies fewer blocks than its size suggests.
         used = min(self._capacity(file), file.st_blocks * _BLOCK_BYTES)
         self.free_bytes += max(0, used - _rounded_up(end))
         self._reserved.pop(file.st_ino, None)
@@ -76,8 +80,8 @@ class FreeSpace:
 
         # The first write that does not fit is torn: it also gets about half of what it lacks, up to
         # a page boundary, as if those had been the disk's last free pages.
-        if not self._has_run_out:
-            self._has_run_out = True
+        if not self._has_torn_write:
+            self._has_torn_write = True
             middle = offset + (fitting + size) // 2
             fitting = max(fitting, middle - middle % PAGE_BYTES - offset)
         if not fitting:
@@ -88,7 +92,8 @@ class FreeSpace:
     def _capacity(self, file: os.stat_result) -> int:
         """Return the offset up to which a file can be written without new space.
 
-        Holes count as room, since the kernel would go on showing refused pages to readers.
+        Holes in a sparse file count as room. If a write into one were refused, readers would still
+        see its data in the kernel's page cache.
         """
         return _rounded_up(max(file.st_size, self._reserved.get(file.st_ino, 0)))
 

@@ -1,7 +1,8 @@
 """Finds the files that may hold a daemon's own machine code, and where a process maps them.
 
-They are its program, unless that only interprets others, and the libraries that are named after
-the program or lie beside it. The controller decides which of their functions are its own.
+The fault that pauses threads sets breakpoints in these files, at functions that the controller
+chooses. The files are the daemon's program, and the libraries that are named after the program or
+lie beside it. An interpreter such as Python has none, since its machine code is not the daemon's.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ _SHORTEST_NAME = 4
 """A shorter name of a library, as in libc or libm, would match programs by chance."""
 _DELETED = " (deleted)"
 _DIGESTS = paths.VOLATILE / "code-digests.json"
+"""Caches the results of `digest_of` between the commands of the agent."""
 
 
 class CodeFile(NamedTuple):
@@ -61,6 +63,7 @@ def of_process(pid: int) -> list[CodeFile]:
         return []
     files = []
     for line in paths.read_text(f"/proc/{pid}/maps").splitlines():
+        # A line is like "55d0c000-55d0f000 r-xp 00002000 08:01 1234 /usr/bin/etcd".
         # Anonymous memory has no file name, so the sixth field defaults to "".
         addresses, access, offset, _, inode, file = [*line.split(maxsplit=5), ""][:6]
         if access == "r-xp" and (file == program or _belongs_to(file, program)):
@@ -94,6 +97,7 @@ def is_unloaded(pid: int, file: CodeFile) -> bool:
     if not maps:  # the process has ended
         return False
 
+    # The library is still loaded if some mapping of its inode puts it at the same address.
     mappings = (line for line in maps.splitlines() if f" {file.inode} " in line)
     load_address = file.address - file.offset
     return load_address not in map(_parse_load_address, mappings)
