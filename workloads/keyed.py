@@ -9,9 +9,13 @@ before a fault is used again after it.
 For example, with twelve workers and two keys at a time, six workers share "set/0" and six share
 "set/1". The group that finishes its turn first moves on to another set, while the other continues.
 
-A `Load` has flags that are off in the plans of earlier releases, so that those replay unchanged.
-To follow a new run, take `contended`, `uses_old_keys`, `checks_convergence` and
-`checks_final_state` as true.
+A `Load` holds the settings of the client traffic. These flags of it are on in new runs, and may be
+off in the plans of earlier releases, so that those replay unchanged:
+
+    contended           several workers of each node share a key, and start operations together
+    uses_old_keys       old keys get further turns
+    checks_convergence  eventually consistent registers must end up equal on all nodes
+    checks_final_state  the same for all data types and levels
 
 A workload has up to three groups of checkers. `judges` returns the main ones, which check the
 history. `make_final_checker` may add one that looks for lost or diverged data in the final reads.
@@ -69,6 +73,7 @@ full turns, because they may be the only ones that a short or slow run reaches."
 _DATA_TYPE_MEMBERS = frozenset({"checker", "judges", "vocabulary", "final"})
 """A user's subclass that replaces one of these may have another data type than its parent."""
 _WRITES = frozenset({"add", "enqueue", "send", "write"})
+"""The operations to which `mix_by_weight` gives a value to write."""
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
 Positive = Annotated[int, msgspec.Meta(ge=1)]
@@ -117,6 +122,7 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     read_everywhere: ClassVar[int] = 0
     """How many keys, at least, are read at every node at the end. With 0, `read_at_every_node`
     decides that."""
+    # So many operations must succeed during the faults, and after them.
     floor = Floor(during=10, after=1)
     needs_contention = True
 
@@ -127,6 +133,7 @@ class KeyedWorkload(Workload, ABC, Generic[P]):
     def judges(self, parameters: P) -> Sequence[Checker]:
         """Return the main checkers: the one that `checker` names, or those of the level."""
         if self.checker is None:
+            # `level_parameter` names the parameter that holds the consistency level.
             assert self.level_parameter is not None
             level = getattr(parameters, self.level_parameter)
             return level_checkers(level, sessions=self.checks_sessions)
@@ -283,8 +290,8 @@ def key_by_key(
     prefix: the text before a key's number, as in "cart/7". It defaults to `name`. If it is empty,
         the keys are plain numbers.
     unknown_limit: how many operations of unknown outcome retire a key, or None for no limit.
-    are_registers: whether writes replace values. Old keys are then read first, and some keys are
-        brief; see `gets_short_turns`.
+    are_registers: whether writes replace values. An old key is then read first, since a write
+        would hide that its value was lost. Some keys are also brief; see `gets_short_turns`.
     may_return: whether an old key may get further turns. Its generator must then be able to
         continue with other workers.
 

@@ -43,6 +43,8 @@ def kind_of(cluster: str) -> ClusterKind:
 
     if catalog.is_builtin("cluster", cluster) or not is_program_private():
         return catalog.cluster_kind(cluster)
+
+    # Which network a plug-in needs is known only after its import.
     leave_program_network()
     threads = thread_count()
     kind = catalog.cluster_kind(cluster)
@@ -59,9 +61,8 @@ def kind_of(cluster: str) -> ClusterKind:
 def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None = None) -> None:
     """Install and download what a system needs, before an ordinary user loses the network.
 
-    Nothing is done for root, who can return to the machine's network, and therefore installs and
-    downloads during the run. A user's own system is loaded here only if it needs a release;
-    otherwise the run reports its missing packages.
+    For embedded hosts, `enter_network` puts an ordinary user into the private network for good.
+    Root can return from there, and so installs and downloads during the run instead.
 
     base: the plan of a replay or finding, which the options change.
     """
@@ -77,15 +78,23 @@ def prepare_machine(kind: ClusterKind, options: PlanOptions, base: Plan | None =
     name = options.system or (None if base is None else base.system)
     if name is None:
         return
+
+    # The real plan is made later. This draft only says which builds run: a `release` to download,
+    # or an existing installation in `home`, and perhaps another one to upgrade to.
     plan = with_build_options(base or Plan(system=name, workload=""), options)
     has_release = plan.release or (plan.upgrade_to and plan.upgrade_to.release)
+    # Import a user's own system this early only for the sake of a download. Otherwise the run
+    # reports its missing packages.
     if not has_release and not catalog.is_builtin("system", name):
         return
     system = catalog.system(name, {**plan.options, **options.options}, seed=plan.seed)
     plan = with_fetched_release(plan, system, _say)
+
+    # Upgrade faults may name further releases. Reading their schedule takes the time limit.
     limit_s = options.time_limit_s or plan.time_limit_s
     plan = replace(plan, nemeses=options.nemeses or (), time_limit_s=limit_s)
     fetch_upgrades(with_faults(plan, options), system, _say)
+
     missing = missing_here(needed_packages(system, has_home=plan.home is not None))
     if missing:
         install_here(missing, _say)

@@ -1,4 +1,8 @@
-"""The plans of earlier findings, which hunts keep in STORE/known, for `hunt --known`."""
+"""The plans of earlier findings, which hunts keep in STORE/known, for `hunt --known`.
+
+That command runs each plan again, to see whether the bug is fixed. Each finding has one JSON file,
+with the fields "checker", "anomaly" and "plan", and beside them those of `_Details`.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +46,13 @@ class EarlierFinding:
     """
 
     def is_accepted(self, accepted: Sequence[KnownFinding]) -> bool:
-        """Return whether a hunt would accept a run that fails as this plan did."""
+        """Return whether a hunt would accept a run that fails as this plan did.
+
+        accepted: the findings that the user has accepted. Every symptom must be covered by one.
+        """
         symptoms = (self.symptom, *self.consequences)
+        # A signature identifies a crash by its message and innermost stack frames. An accepted
+        # crash also covers an outage, but only in a run that has this crash.
         crashes = {symptom.signature for symptom in symptoms if symptom.signature}
         return all(
             any(covers_symptom(finding, symptom, self.triggers, crashes) for finding in accepted)
@@ -87,6 +96,7 @@ def write_earlier_finding(earlier: EarlierFinding) -> None:
 def locate_finding_file(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:
     """Return the path STORE/known/SYSTEM-WORKLOAD-CHECKER-ANOMALY-TAG.json.
 
+    failure: the pair of checker and anomaly.
     tag: a suffix that tells variants of one anomaly apart; see `Finding.tag`.
     """
     words = (Path(plan.system).stem, Path(plan.workload).stem, *failure, tag)
@@ -102,7 +112,7 @@ def read_earlier_findings(store: Path, system: str) -> Sequence[EarlierFinding]:
         if not isinstance(value, dict) or not {"checker", "anomaly", "plan"} <= value.keys():
             message = f"{file} is not a known failure: its checker, anomaly or plan is missing"
             raise UsageError(message)
-        with named(file):
+        with named(file):  # adds the name of the file to errors
             plan = plan_from_value(value["plan"])
         try:
             details = msgspec.convert(value, _Details)

@@ -1,6 +1,7 @@
 """Chooses the profile of a run: the one that is due, or a substitute if that one cannot work.
 
-A *profile* says what the clients do, and which faults go with that. The substitutes are:
+A *profile* says what the clients do, and which faults go with that. Profiles take turns, each with
+its share of the runs, which the hunt's `weights` set. The substitutes are:
 
     HEAVY     mostly writes, at the cluster's full rate
     WRITING   mostly writes, at a low rate
@@ -42,6 +43,7 @@ class ProfileChooser:
     """Chooses for one run, by what is possible at this point of the hunt."""
 
     hunt: HuntSettings
+    """Its `plans` has the unvaried plan of each workload, and `usual` describes the first."""
     kinds: Sequence[FaultKind]
     """The kinds of fault that may take hold."""
     avoided: Collection[str]
@@ -49,6 +51,7 @@ class ProfileChooser:
     left_s: float
     """The time that the hunt has left."""
     may_use_one_node: bool
+    """Whether a system that usually has several nodes may run on a single one."""
     is_leaderless: bool
 
     def list_chain_kinds(self) -> list[FaultKind]:
@@ -69,26 +72,34 @@ class ProfileChooser:
         return replace(profile, effects=CRASH_CHAINS.effects)
 
     def choose_ordinary(self, number: int) -> Profile:
-        """Return the profile of the nth run that neither has chains nor fills the system."""
+        """Return the profile of the nth ordinary run, counted from 1.
+
+        A run is ordinary unless it has chains, or fills the system with large values.
+        """
         weights = self.hunt.weights
         # The profiles that look for races need a kind that pauses threads.
         thread_kinds = [kind for kind in self.kinds if kind.can_pause_repeatedly]
         if not thread_kinds:
             weights = replace(weights, race_runs=0)
 
+        # Take the profile that is furthest behind its share of the runs.
         profile = choose_by_share(number, get_failover_s(self.hunt.usual.system), weights)
         if profile.pauses_threads and all(kind.is_avoided(self.avoided) for kind in thread_kinds):
             return HEAVY
         return self._substitute_if_unfit(profile)
 
     def _substitute_if_unfit(self, profile: Profile) -> Profile:
-        if profile is RACING_TRANSACTIONS and TRANSACTIONS not in self.hunt.plans:
+        """Return the profile, or a substitute if the hunt lacks something that it needs."""
+        has_transaction_workload = TRANSACTIONS in self.hunt.plans
+        if profile is RACING_TRANSACTIONS and not has_transaction_workload:
             return LIGHT
         if profile.uses_one_node and not self.may_use_one_node:
             return LIGHT
         if profile.idles and self.left_s < IDLE_RUN_S:
             return WRITING
-        if profile is HEAVY and (self.hunt.usual.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ:
+
+        has_low_rate = (self.hunt.usual.plan.rate_hz or math.inf) <= LIGHT_RATE_HZ
+        if profile is HEAVY and has_low_rate:
             # At so low a rate, the scenarios of a heavy load would wait for writes in vain.
             return WRITING
         if profile is LIGHT and self.is_leaderless:

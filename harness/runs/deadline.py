@@ -2,6 +2,14 @@
 
 The caller sets a predicate for its thread, and each run polls it. That way the layers in between
 need not pass a deadline on.
+
+There are two predicates, one for each reason to stop:
+
+    reason               set by                  polled by
+    the time is used up  stopping_runs_when      time_is_up
+    Ctrl-C was pressed   interrupting_runs_when  is_interrupted
+
+After Ctrl-C a run should end quickly, so it does not wait for the system to recover.
 """
 
 from __future__ import annotations
@@ -18,7 +26,7 @@ _IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar(
 
 @contextmanager
 def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
-    """Stop the runs of this thread as by Ctrl-C, once `is_late` returns True."""
+    """Stop the runs of this thread early, once `is_late` returns True."""
     token = _IS_LATE.set(is_late)
     try:
         yield
@@ -28,7 +36,7 @@ def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
 
 @contextmanager
 def interrupting_runs_when(is_pressed: Callable[[], bool]) -> Iterator[None]:
-    """Pass a Ctrl-C on to the runs of this thread. Unlike late ones, they await no recovery."""
+    """Pass a Ctrl-C that the caller has caught on to this thread's runs, once `is_pressed`."""
     token = _IS_INTERRUPTED.set(is_pressed)
     try:
         yield
@@ -42,7 +50,7 @@ def is_interrupted() -> bool:
 
 
 def time_is_up() -> bool:
-    """Return whether runs are to stop."""
+    """Return whether the caller's time for runs is used up."""
     return _IS_LATE.get()()
 
 

@@ -1,4 +1,9 @@
-"""What a run has recorded about its nodes that may keep them from serving."""
+"""What a run has recorded about its nodes that may keep them from serving.
+
+After healing, the clients of every node must get answers again. This module finds the nodes that
+are exempt from that, and the events that may explain an outage. It reads a `Service`, which holds
+the evidence of a finished run, with its faults and history.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +35,7 @@ class NodeEvents:
     @cached_property
     def expected_to_serve(self) -> Collection[str]:
         """The nodes with clients that must serve after healing."""
+        # `node_masks` selects the operations of each node's clients, so only such nodes are keys.
         return [node for node in self._service.node_masks if node not in self.exempt]
 
     @cached_property
@@ -57,6 +63,7 @@ class NodeEvents:
     def left_cluster(self) -> Collection[str]:
         """The nodes that the workload itself may have taken out of the cluster."""
         service = self._service
+        # A workload may have an operation that removes a node, whose name is the operation's key.
         kind = Facts(service.evidence.facts).leave_operation
         if kind is None or kind not in service.kind_masks:
             return ()
@@ -103,8 +110,9 @@ class NodeEvents:
     def find_restarted(self, outage: Outage) -> Collection[str]:
         """Return the nodes whose daemons a fault may have restarted while an outage lasted.
 
-        An outage is observed in a quiet period. This considers the faults that began after that
-        period, and before the system served again.
+        An outage is observed in a period without faults, but may outlast it. This considers the
+        faults that began after that period, and before the system served again. Disk errors count
+        too, since a daemon that exits after them is started again when they are healed.
         """
         meanwhile = range(outage.period.until_ns, outage.served_again_ns or NEVER)
         faults = [fault for fault in self._service.faults if (fault.begun_ns or 0) in meanwhile]
@@ -126,7 +134,10 @@ def find_failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:
 
 
 def suggest_restart(nodes: Collection[str]) -> str | None:
-    """Return advice about `to_restart` for nodes that had a disk error, if there are any."""
+    """Return advice for nodes that had a disk error, if there are any.
+
+    `to_restart` is the method by which a system asks the harness to restart some of its daemons.
+    """
     if not nodes:
         return None
     return (

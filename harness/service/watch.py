@@ -123,6 +123,15 @@ class _SinceFaultStep:
     new_failures: NewFailures = field(default_factory=NewFailures)
     """The unsuccessful replies of the rest, to be compared with those before the first fault."""
 
+    def note_answer(self, reply: Complete, kind: str, client_node: str | None) -> None:
+        """Record a success or a proper refusal, if its operation began after the step."""
+        if reply.invoke <= self.step_index:
+            return
+        server = reply.served_by or client_node
+        self.answered |= {(kind, client_node), (kind, server)}
+        if reply.outcome == "ok":
+            self.succeeded.add((kind, server))
+
 
 @dataclass(slots=True)
 class Sample:
@@ -207,6 +216,7 @@ class ServiceWatch:
     """Whether each step of a fault acts like `count_from_now`."""
     groups: Sequence[frozenset[str]] = ()
     """The groups of nodes, such as its roles, of which the system needs at least one node each."""
+    # What each kind of operation does: for example, whether it only reads, or takes a lock.
     meanings: Meanings = BUILT_IN_MEANINGS
     quorum: Quorum = field(default_factory=Quorum)
     """How many nodes may be away while the rest must serve."""
@@ -255,7 +265,7 @@ class ServiceWatch:
     _faults: _FaultStates = field(default_factory=_FaultStates)
     _serving_since_index: int | None = None
     """The index of the first success since all faults were healed."""
-    _has_spared_sole_nodes: bool = False
+    _has_spared_single_node_groups: bool = False
     """Whether at least one fault has left every single-node group in `groups` available."""
     _leaders: frozenset[str] = frozenset()
     """The leaders that the system has named last."""
@@ -321,12 +331,12 @@ class ServiceWatch:
         It has no chance while a fault blocks a needed group that consists of one node, such as an
         application's only database. A system with such a group needs a fault that spares it.
         """
-        return self._has_spared_sole_nodes or all(len(group) > 1 for group in self.groups)
+        return self._has_spared_single_node_groups or all(len(group) > 1 for group in self.groups)
 
     def serves_all_kinds(self) -> bool:
         """Return whether each kind that once worked has worked since `count_from_now`."""
-        return self.replies > 0 and not any(
-            not state.is_answered and self._should_have_answer(kind, state.tried)
+        return self.replies > 0 and all(
+            state.is_answered or not self._should_have_answer(kind, state.tried)
             for kind, state in self._kinds.items()
         )
 
@@ -388,8 +398,11 @@ class ServiceWatch:
     def find_stalled_kind(self) -> str | None:
         """Return a kind of operation that once worked, and now fails while others succeed."""
         for kind, state in self._kinds.items():
+            # These came during this kind's series of failures, so they are all of other kinds.
             other_successes = self._all_successes - state.successes_before_failures
-            if state.has_worked and min(state.failures, other_successes) >= MIN_FAILURES_IN_A_ROW:
+            keeps_failing = state.failures >= MIN_FAILURES_IN_A_ROW
+            others_work = other_successes >= MIN_FAILURES_IN_A_ROW
+            if state.has_worked and keeps_failing and others_work:
                 return kind
         return None
 
@@ -446,11 +459,8 @@ class ServiceWatch:
             self.meanings[kind], marks_refusals=state.marks_refusals
         )
 
-        if reply.invoke > self._since_step.step_index and not has_failed:
-            server = reply.served_by or node
-            self._since_step.answered |= {(kind, node), (kind, server)}
-            if reply.outcome == "ok":
-                self._since_step.succeeded.add((kind, server))
+        if not has_failed:
+            self._since_step.note_answer(reply, kind, node)
 
         # `is_failure` is wider than `has_failed`: it includes what may be a proper refusal.
         is_before_faults = self.fault_steps == 0
@@ -464,7 +474,8 @@ class ServiceWatch:
             if has_failed:
                 self._sample.failed += 1
 
-        if self.all_writes and not self.calm.is_over:
+        is_calm_period = self.all_writes > 0 and not self.calm.is_over
+        if is_calm_period:
             if has_failed:
                 self.calm.failures += 1
             else:
@@ -543,7 +554,7 @@ class ServiceWatch:
             self.calm.is_over = True
         elif event.state == FaultState.ACTIVE:
             blocked = find_blocked_groups(life, self.groups)
-            self._has_spared_sole_nodes |= all(len(group) > 1 for group in blocked)
+            self._has_spared_single_node_groups |= all(len(group) > 1 for group in blocked)
 
     def _begin_fault_step(self) -> None:
         self.fault_steps += 1

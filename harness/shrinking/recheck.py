@@ -4,6 +4,9 @@ One failing run proves that it is. Passing runs only make it unlikely, and how m
 depends on how often the plan used to fail. That rate is itself known from a few runs only, so each
 pass lowers the estimate (Laplace's rule of succession): after f failures in r runs, the next one
 fails with the probability (f + 1) / (r + 2).
+
+For example, a plan failed in 4 of 4 runs. If the bug is still there, the next three runs all pass
+with the probability 1/6 * 2/7 * 3/8 = 0.018. That is below `MISS_CHANCE`, so three are enough.
 """
 
 from __future__ import annotations
@@ -134,7 +137,7 @@ def recheck(
     """Run a plan until it shows a finding, or has passed often enough. Its runs are stored.
 
     measured: how often the plan failed while it was being shrunk; None if it was not shrunk.
-    pool, workers: as for `attempting`.
+    pool, workers: the pool that performs the runs, or else how many workers to use.
     say: gets a line for each run.
     """
     limit_s = math.inf if time_limit_s is None else time_limit_s
@@ -151,20 +154,32 @@ def recheck(
 
 
 def repeat(plan: Plan, required: int, attempts: Attempts, say: Callable[[str], None]) -> Recheck:
-    """Perform the runs of `recheck`."""
+    """Run a plan until it shows the finding, `required` runs have passed, or we must give up.
+
+    attempts: performs runs, several at a time. It `is_over` once time is up, the user interrupts,
+        or an attached service has not recovered. Each run results in an `Attempt`, whose `shown`
+        is the symptom if the finding occurred, and whose `others` are unrelated failures.
+    """
     plans = _repetitions(plan)
     ended: list[Attempt] = []
     while not (attempts.is_over() or _is_futile(ended) or any(item.shown for item in ended)):
-        missing = required - tally_of(ended).runs
-        if missing <= 0:
+        # The tally leaves out runs without a verdict or with a missed fault, so these are repeated.
+        runs_needed = required - tally_of(ended).runs
+        if runs_needed <= 0:
             break
-        while attempts.has_room and len(attempts.under_way) < missing:
+        while attempts.has_room and len(attempts.under_way) < runs_needed:
             attempts.start(next(plans))
         for _, attempt in attempts.wait():
             if not attempt.interrupted:
                 ended.append(attempt)
                 say(f"run {len(ended)}: {attempt.text(attempts.symptom)}")
+    return _summarize_runs(ended, required, attempts)
+
+
+def _summarize_runs(ended: Sequence[Attempt], required: int, attempts: Attempts) -> Recheck:
+    """Decide from the finished runs whether the finding is still there."""
     tally = tally_of(ended)
+    # If no run has shown the finding, an empty `Attempt` stands in, without a symptom or a path.
     failing = next((attempt for attempt in ended if attempt.shown), Attempt())
     if failing.shown is not None:
         presence = Presence.STILL_THERE

@@ -98,8 +98,11 @@ class Sizes:
         self._weights = [*accumulate(power ** (-1 / 4) for power in self._powers)]
         self._left_bytes = settings.budget_bytes
         self._granted: dict[tuple[str, int], int] = {}
+        """The size of each large value, by its key and number."""
         self._collection_bytes: dict[str, int] = {}
+        """By key, the total size of the large values in its collection."""
         self._overdraft_bytes = 0
+        """The total size of the repeated values that no longer fitted into the budget."""
         self._repeated_positions: list[int] = []
         """The positions, among the sizes of this operation, of those that were granted before."""
 
@@ -112,7 +115,10 @@ class Sizes:
         if walk is None:
             return None
         sizes: list[int] = []
-        walk(key, argument, sizes)
+        walk(key, argument, sizes)  # calls `_collect`, which fills `sizes`
+
+        # New grants have been charged by now. A repeated value costs only if it is written, which
+        # depends on its position among all values.
         while self._repeated_positions:
             at = self._repeated_positions.pop()
             # A compare-and-set has [expected, new], and writes only the last of them.
@@ -127,6 +133,7 @@ class Sizes:
         return self._settings.budget_bytes - self._left_bytes
 
     def _collect(self, kind: str, key: Value, value: object, sizes: list[int]) -> None:
+        """Append to `sizes` the size of a number, or of each number in a list."""
         if type(value) is int and value.bit_length() <= 63:
             sizes.append(self._choose_size(kind, canonical(key), value, len(sizes)))
         elif isinstance(value, LISTS):
@@ -137,10 +144,23 @@ class Sizes:
             raise ContractError(message, advice="write numbers, or do not declare this part")
 
     def _choose_size(self, kind: str, key: str, number: int, at: int) -> int:
-        """Return the size of one value. at: its position among the values of the operation."""
+        """Return the size of one value, and charge the budget for a new grant.
+
+        The value's hash gives a percentile, which selects its class:
+
+                     large    filling   small     short
+            usually  0 to 14            15 to 39  40 to 99
+            `fills`  0 to 14  15 to 89  90 to 99
+
+        Only a value that is stored alone can be small; in a collection it is short instead.
+
+        at: its position among the values of the operation. If the value was granted before, this
+            is added to `_repeated_positions`, for `of` to charge.
+        """
         if kind == ELEMENT:
             # To add an element, many systems store a new version of the whole collection.
             self._left_bytes -= self._collection_bytes.get(key, 0)
+
         bits = mix(self._seed_hash ^ crc32(key.encode()), number)
         percentile = bits % 100
         if percentile < self._large_percent:

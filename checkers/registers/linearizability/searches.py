@@ -107,7 +107,7 @@ def _search_in_rounds(
             before = answers[number]
             if _is_final(before) or before.reason == "memory" or time.monotonic() > until_s:
                 continue
-            operation_count = len(partition.kind)
+            operation_count = len(partition.kind)  # a column with one entry for each operation
             allowance = Allowance(
                 until_s=until_s,
                 memory_bytes=request.memory_limit_bytes,
@@ -131,7 +131,12 @@ def _rate_answer(answer: Answer) -> tuple[bool, int]:
 def search_partition(
     partition: Partition, tokens: Sequence[Sequence[int]] | None, allowance: Allowance
 ) -> Answer:
-    """Search one partition. If it is illegal, find its shortest illegal prefix by bisection."""
+    """Search one partition. If it is illegal, find its shortest illegal prefix by bisection.
+
+    tokens: for each encoded value, the elements of its list or string, from which the result of an
+        append is computed. With None, values are only compared for equality.
+    allowance: the limits on time, memory and steps.
+    """
     whole = RegisterSearch(partition, tokens)
     try:
         if whole.find_order(allowance) is not None:
@@ -147,6 +152,7 @@ def search_partition(
     try:
         while illegal - legal > 1:
             probe = min(legal + stride, (legal + illegal) // 2)  # the culprit is usually near
+            # The third argument limits the search to the prefix with that many completions.
             if RegisterSearch(partition, tokens, probe).find_order(allowance) is None:
                 illegal = probe
             else:

@@ -45,10 +45,12 @@ def _require_argument(experiment: Experiment, step: Send) -> None:
         advice = f'write call("{step.f}", None, argument)'
         raise UsageError("the operations of this workload have no key", advice=advice)
 
+    # None is a valid argument if the operation takes none, or any JSON value (`Kind.VALUE`). The
+    # exception is an operation that stores opaque values from its argument, as a write does.
     function = vocabulary.functions.get(step.f)
-    is_typed = function is not None and function.argument not in (Kind.NONE, Kind.VALUE)
+    needs_specific_type = function is not None and function.argument not in (Kind.NONE, Kind.VALUE)
     stores_value = ARGUMENT in experiment.workload.opaque_values.get(step.f, {})
-    if step.argument is None and (is_typed or stores_value):
+    if step.argument is None and (needs_specific_type or stores_value):
         advice = f'write call("{step.f}", key, argument)'
         raise UsageError(f"{step.f} needs an argument", advice=advice)
 
@@ -59,7 +61,7 @@ def _require_integer_values(experiment: Experiment, step: Send) -> None:
     Such a run verifies every text that is read, and would report any other value as corrupt.
     """
     settings = experiment.values
-    if settings is None:
+    if settings is None:  # the run sends plain integers
         return
     # A walk calls `_refuse_non_integers` for each value in the argument that is sent as a text.
     walk = walks(settings.opaque, ARGUMENT, _refuse_non_integers).get(step.f)
@@ -68,6 +70,10 @@ def _require_integer_values(experiment: Experiment, step: Send) -> None:
 
 
 def _refuse_non_integers(kind: str, key: Value, value: object, state: None) -> None:
+    """Refuse a value, or any in a list, that is neither an integer nor None.
+
+    kind: the word for the value in the message. Walks also pass `key` and `state`, unused here.
+    """
     if isinstance(value, LISTS):
         for item in value:
             _refuse_non_integers(kind, key, item, state)

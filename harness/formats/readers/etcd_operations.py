@@ -7,6 +7,18 @@ store, which becomes the version of the operation.
 Checkers judge one key at a time. So each transaction, and each range (etcd's read), is split into
 parts, one for each key. A deleted key holds null. Revoking a lease may delete each key that was put
 with it. What a response says about revisions goes into an `Answer`, which `etcd_revisions` checks.
+
+For example, this record, without its client and times, puts "k" if that key does not exist. It
+becomes one part, a compare-and-set of "k" from null to "7", with the version 5:
+
+    {"Input": {"Type": "txn", "Txn": {
+         "Conditions": [{"Key": "k", "ExpectedRevision": 0}],
+         "OperationsOnSuccess": [
+             {"Type": "put-operation", "Put": {"Key": "k", "Value": {"Value": "7"}}}],
+         "OperationsOnFailure": null}},
+     "Output": {"Txn": {"Failure": false, "Results": [{}]}, "Revision": 5}}
+
+"Failure" is not an error: it means that a condition was false, so that the other branch ran.
 """
 
 from __future__ import annotations
@@ -35,6 +47,7 @@ _NEVER = 2**63 - 1
 """The end of an operation that got no answer."""
 
 _LAST_CHARACTER = "\U0010ffff"
+"""Appended to a prefix, this gives the end of the range of keys with that prefix."""
 _NO_UPPER_BOUND = "\0"
 """The end of a range that has all keys from its start on."""
 
@@ -67,6 +80,7 @@ class _Operation:
     line: int
     client: int
     call: int
+    """The time at which it began."""
     end: int | None
     """None if its outcome is unknown."""
     version: int | None
@@ -118,6 +132,7 @@ class _Reader:
                 parts=tuple(self._split_by_key(request, response, has_outcome=has_outcome)),
             )
 
+            # Remember what is needed later: keys for ranges, revisions, and revoked leases.
             self.keys.update(str(part.key) for part in operation.parts)
             has_revision = has_outcome and revision > 0
             if has_revision and request["Type"] in ("range", "txn", "leaseRevoke"):
@@ -194,6 +209,7 @@ class _Reader:
 
     def _convert_request(self, item: Object, result: Object | None) -> Iterator[_Part]:
         """Yield the parts of one request in a transaction. result: None if it is not known."""
+        # The arguments are either nested, as under "Put", or directly in the request.
         kind = _OLD_NAMES.get(item["Type"], item["Type"])
         if kind == _READ:
             if result is not None:

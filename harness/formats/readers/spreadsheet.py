@@ -67,7 +67,7 @@ OUTCOME_WORDS = EVENT_TYPE_BY_WORD.keys() - {"true", "false", ""}
 
 INFINITE_END_NOTE = "an end at infinity or the largest integer means that no answer came"
 
-_REGULAR: Mapping[str, set[type]] = {
+_REGULAR_TYPES: Mapping[str, set[type]] = {
     "process": {int},
     "f": {str},
     "applied": {bool},
@@ -128,7 +128,7 @@ def sheet_table(rows: Rows, path: Path, reader_state: ReaderState) -> EventTable
             )
             f[row] = named["f"]
             value[row] = named["value"]
-    for name, types in _REGULAR.items():
+    for name, types in _REGULAR_TYPES.items():
         if not set(map(type, columns.get(name, ()))) <= types:
             return None
     columns["time_ns"] = columns.pop("time")
@@ -358,6 +358,7 @@ def _split_into_events(
     complete_index = sheet.pop("complete_index", _parse_index)
     rows_by_start = sorted(range(len(start)), key=lambda row: start[row] or 0)
     if not has_indexes:
+        # A process has one operation at a time, so close those that it gave up, as unknown.
         for row in _find_abandoned_rows(cells["process"], end, rows_by_start):
             end[row] = start[row]
             outcomes[row] = "info"
@@ -434,7 +435,17 @@ class _OperationValues:
 
 
 def _pop_values(sheet: Sheet, reader_state: ReaderState) -> _OperationValues:
-    """Remove the columns `value` and `result`, and divide their cells between the two events."""
+    """Remove the columns `value` and `result`, and divide their cells between the two events.
+
+    For example:
+
+        f      value  result            argument  answer
+        write  7      (empty)      ->   7         7
+        read          7            ->             7
+        read   7      (no column)  ->             7
+    """
+    # `ALIASES` gives the standard name of an operation. Read-like ones, such as `read` and
+    # `dequeue`, have a result but no argument.
     names = [ALIASES.get(str(f), f) for f in sheet.cells["f"]]
     is_read_like = [name in RESULT_ONLY_OPERATIONS for name in names]
     has_value_column = "value" in sheet.cells
@@ -456,9 +467,10 @@ def _pop_values(sheet: Sheet, reader_state: ReaderState) -> _OperationValues:
         ]
         answers = values
 
-    # If there is no column `value`, a write with an empty result does not say what it wrote, and
-    # is marked as having no value. That is skipped if there are unread columns, since `--field` may
-    # take the value from one of them, or if the user's own model or checker judges the history.
+    # An empty cell normally means null. But without a column `value`, the table does not say what
+    # a write with an empty result wrote, and without `result` too, it gives no answers at all.
+    # Such answers are marked as missing, unless they may come from elsewhere: `--field` may take
+    # them from an unread column, or the user's own model or checker judges the history.
     may_be_elsewhere = bool(reader_state.ignored_names) or reader_state.for_own_code
     if has_value_column or may_be_elsewhere:
         has_answer = [True] * len(names)
@@ -501,9 +513,16 @@ def pop_outcomes(sheet: Sheet) -> list[str]:
     Outcomes come from the first of these that applies:
 
     1. The column `outcome` or `type`.
-    2. The column `result`, if it has only words such as "ok", unless every read leaves it empty.
+    2. The column `result`, if it has only words such as "ok", and is not empty for all reads.
     3. A single cell of `result` that has such a word.
     4. The column `error`: an operation with an error has an unknown outcome, and any other is ok.
+
+    If all reads leave `result` empty while other operations use it, what the reads returned is
+    taken to be in `value`, and is moved to `result`:
+
+        f      value  result         value  result  outcome
+        write  7      timeout   ->   7              info
+        read   7                            7       ok
     """
     cells = sheet.cells
     result_words = {str(cell).lower() for cell in cells.get("result", ()) if cell is not None}

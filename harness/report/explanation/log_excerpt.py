@@ -1,7 +1,9 @@
 """The logs of all nodes from the fault to an anomaly, interleaved with what happened.
 
-A step is an event that `what_happened` lists, such as a fault or an operation of the proof.
-The *period* is the time that the excerpt covers, from the first fault to the last step.
+A *step* is an event that led to the anomaly: for example a fault, or one of the operations that
+show the anomaly (its *proof*). The excerpt covers the *period* from the first fault to the last
+step. Both steps and log lines become an `Event`, whose time is known only as a range, from
+`earliest_ns` to `latest_ns`.
 
 A log line without a timestamp inherits the time of the line before it. If that time is in the
 period, the line keeps its place, and is shown without a time. If it is earlier or unknown, the line
@@ -44,13 +46,17 @@ class ExcerptRow:
 
 
 def log_excerpt(account: Account, anomaly: Anomaly) -> Sequence[ExcerptRow]:
-    """Return the log lines during an anomaly, and its steps; nothing if there are no lines."""
+    """Return the log lines during an anomaly, and its steps; nothing if there are no lines.
+
+    account: the records of the run, from which the steps and the logs are taken.
+    """
     steps = what_happened(account, anomaly) or proof_steps(account, anomaly)
     steps = [step for step in steps if step.kind is not EventKind.REMARK]
     if not steps:
         return ()
 
     from_ns, until_ns = _find_period(steps)
+    # Each log is a list of pairs: a line, and its event, which is None if its time is unknown.
     logs = account.logs_before_teardown
     lines_in_period = [
         (line, event)
@@ -60,7 +66,8 @@ def log_excerpt(account: Account, anomaly: Anomaly) -> Sequence[ExcerptRow]:
     ]
     log_events = in_order(event for _, event in lines_in_period)
 
-    # A step that overlaps a log line shows its range of times, since their order is not known.
+    # A step may be printed with a single time, `shown_ns`. If it overlaps a log line, that would
+    # suggest an order which is not known, so its whole range is printed instead.
     steps = [
         replace(step, shown_ns=None) if _overlaps(step, log_events) else step for step in steps
     ]

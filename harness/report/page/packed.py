@@ -1,4 +1,4 @@
-"""Packs columns into the typed arrays that the page's script uses, compressed together.
+"""Packs the columns of a history into compressed typed arrays, for the HTML report's script.
 
 A number takes as few bytes as the largest of its column needs. The first bytes of all numbers come
 first, then all second ones: since these are alike, they compress better. A JSON header describes
@@ -50,14 +50,25 @@ class Packed:
         return {"type": narrow.dtype.name, "at": offset, "length": len(narrow)}
 
     def column(self, column: Column) -> Value:
-        """Add a column of an operation's values, shortened for display; return its description."""
+        """Add a column of an operation's values, shortened for display; return its description.
+
+        The description's "kind" tells the script how the values are stored:
+
+            numbers       one integer for each row
+            lists         a summary of each row's list of integers
+            transactions  the micro-operations [f, key, value] of all rows, end to end, divided by
+                          "offsets"; a value is in "listed" if it is a list, and else in "scalar"
+            words         anything else: the distinct values as texts, and each row's index in them
+
+        "present" says which rows have a value.
+        """
         if isinstance(column, IntegerColumn) and (np.abs(column.items) < EXACT).all():
             present = None if column.present.all() else self.numbers(column.present)
             return {"kind": "numbers", "items": self.numbers(column.items), "present": present}
         if isinstance(column, RaggedColumn):
             return self._lists(column)
         if isinstance(column, TransactionColumn):
-            column = column.compact()
+            column = column.compact()  # drops the micro-operations that no row uses
             return {
                 "kind": "transactions",
                 "offsets": self.numbers(lengths_to_offsets(column.count)),
@@ -78,15 +89,17 @@ class Packed:
         A pair, such as the argument of a compare-and-set, also keeps its first item, in "before". A
         missing value has the length -1.
         """
+        # The list of a row is `items[offsets[row] : offsets[row + 1]]`.
+        ends = column.offsets[1:]
         lengths = np.where(column.present, np.diff(column.offsets), -1)
         last, before = np.zeros((2, len(column)), np.int64)
-        last[lengths > 0] = column.items[column.offsets[1:][lengths > 0] - 1]
-        before[lengths == 2] = column.items[column.offsets[1:][lengths == 2] - 2]
+        last[lengths > 0] = column.items[ends[lengths > 0] - 1]
+        before[lengths == 2] = column.items[ends[lengths == 2] - 2]
         arrays = {"lengths": lengths, "last": last, "before": before}
         return {"kind": "lists", **{name: self.numbers(array) for name, array in arrays.items()}}
 
     def text(self, about: Value) -> str:
-        """Return the description and all arrays as base64 of deflated bytes."""
+        """Return the header's length, the header `about` and all arrays, deflated and in base64."""
         head = msgspec.json.encode(about)
         data = b"".join([struct.pack("<I", len(head)), head, *self._parts])
         return base64.b64encode(zlib.compress(data)).decode()

@@ -1,10 +1,9 @@
 """Clients of RabbitMQ over AMQP, using aio-pika.
 
-An operation is a method that gets the connection, the key and the argument. It sets `has_changed`,
-directly or through a helper, when it sends a request that may change data. An error before that
-means that the operation had no effect. After that, `meaning` decides: REFUSED, MOVED (connect
-again) and ABSENT (no such table or stream) mean no effect, and UNKNOWN means that the outcome is
-unknown.
+An operation is a method that gets the channel, the key and the argument. It awaits a request that
+may change data through `self.change`, so that the base class can judge an exception. Before the
+first such request, the operation had no effect (`Fail`). After it, the outcome is unknown (`Info`),
+unless `errors` lists the exception as a refusal.
 """
 
 from __future__ import annotations
@@ -80,6 +79,7 @@ class RabbitClient(EventLoopClient[AbstractChannel]):
         self._queues: dict[str, AbstractQueue] = {}
 
     async def connected(self) -> AbstractChannel:
+        """Connect to this client's node, and return the channel that operations get."""
         self._queues = {}
         self._broker = await aio_pika.connect(host=self.address, port=PORT, heartbeat=0)
         assert self._broker.transport is not None
@@ -127,6 +127,7 @@ class Queues(RabbitClient):
         return Ok(json.loads(message.body))
 
     async def drain(self, channel: AbstractChannel, key: Value, _: Value) -> Reply:
+        """Dequeue all messages. They are acknowledged only at the end, so an error loses none."""
         queue = await self.queue(channel, key)
         messages: list[AbstractIncomingMessage] = []
         await channel.set_qos(prefetch_count=PREFETCH)
@@ -153,6 +154,7 @@ async def _consume_waiting(queue: AbstractQueue, messages: list[AbstractIncoming
     async def take(message: AbstractIncomingMessage) -> None:
         messages.append(message)
 
+    # The reply to a `get` says in `message_count` how many messages remain in the queue.
     expected = len(messages) + min(messages[-1].message_count or 0, PREFETCH)
     if expected == len(messages):
         return
