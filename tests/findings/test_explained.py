@@ -15,6 +15,7 @@ from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Anomaly, invalid
 from splitbrain.findings.explained import how_to_avoid, match_known_findings
+from splitbrain.system_under_test.databases.shared.known_finding import known_finding
 
 FINDING = KnownFinding(
     name="known",
@@ -90,6 +91,21 @@ def test_an_option_may_set_how_many_nodes_a_cause_needs(explains, replicas, hit,
     finding = replace(FINDING, caused_by=(Cause((Effect.ENDS_PROCESS,), 2, "replicas"),))
     plan = replace(PLAN, options={"replicas": replicas})
     assert explains(finding, [fault("kill", 1, 2, NODES[:hit])], plan) == expected
+
+
+@pytest.mark.parametrize(
+    ("found_as", "nature", "expected"),
+    [
+        ("set: lost-element", "documented", True),
+        ("set: lost-element", "defect", False),
+        ("set: stale-read", "documented", False),
+    ],
+)
+def test_a_documented_loss_explains_losses_in_other_workloads(explains, found_as, nature, expected):
+    settings = {"system": "raft", "source": "", "nemeses": ("kill",), "nature": nature}
+    finding = known_finding("known", "", "set", found_as, **settings)
+    assert explains(finding, name="lost-write") == expected
+    assert not explains(finding, name="thin-air-read")
 
 
 def test_a_single_node_has_no_failover_but_has_a_disk(explains):

@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from splitbrain.system_under_test.databases.shared.known_finding import known_finding
+from splitbrain.core.bug import Cause
+from splitbrain.core.effects import Effect
+from splitbrain.system_under_test.databases.shared.known_finding import LOST_OR_STALE, known_finding
 from splitbrain.system_under_test.schedules import fault, schedule
 
 ONE_CUT_OFF = schedule(fault("apart", "partition", 3.0, 16.0, ["n1"], shape="group"))
@@ -43,6 +45,18 @@ FINDINGS = (
         "hazelcast-lost-writes-control",
         "with `cp=true` only the part with a majority acknowledges writes",
         "register",
+    ),
+    _finding(
+        "hazelcast-in-memory",
+        "an entry is lost if its member and its backup both crash, since it is only in memory",
+        "set",
+        "set: lost-element",
+        nature="documented",
+        consequences=(*LOST_OR_STALE, "recovery: total-loss"),
+        caused_by=(Cause((Effect.ENDS_PROCESS,), nodes=2),),
+        schedule=schedule(fault("crash", "kill", 3.0, 1.0, "all")),
+        time_limit_s=6.0,
+        source="https://docs.hazelcast.com/hazelcast/5.4/fault-tolerance/backups",
     ),
     _finding(
         "hazelcast-locks",

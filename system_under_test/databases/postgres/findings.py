@@ -240,6 +240,7 @@ FINDINGS = (
         "new primary had not received are lost",
         "set",
         "set: lost-element",
+        consequences=(),  # `patroni-stale-reads` explains the other workloads
         nature="documented",
         schedule=ISOLATION,
         parameters={"consistency": "eventual"},

@@ -69,6 +69,7 @@ FINDINGS = (
         "register",
         "linearizable: stale-read lost-write lost-update",
         nature="documented",
+        consequences=(),  # `redis-lost-writes` explains the other workloads
         schedule=PARTITION,
         time_limit_s=16.0,
     ),

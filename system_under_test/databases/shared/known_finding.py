@@ -96,8 +96,14 @@ def known_finding(
 
     found_as: the checker and the accepted anomalies, as "checker: anomaly anomaly"; without them it
     is a control, which must be valid.
+
+    A documented loss of writes is part of the system's design, so it affects every workload. Its
+    `consequences` therefore default to `LOST_OR_STALE`.
     """
     checker, anomalies = Failure.parse(found_as)
+    loses_writes = any(failure in MISSING for failure in _failures(checker, anomalies))
+    if loses_writes and settings.get("nature") == "documented":
+        settings.setdefault("consequences", LOST_OR_STALE)
     return KnownFinding(
         name=name,
         summary=summary,
