@@ -141,9 +141,8 @@ def _describe_difference(written: Value, read: Value) -> str:
     after = _KINDS[type(read)]
     if before != after:
         return f" as {before} and read as {after}"
-    # Two similar values of the same type can differ only if they are strings.
-    assert isinstance(written, str)
-    assert isinstance(read, str)
+    if not (isinstance(written, str) and isinstance(read, str)):
+        return f" and {shown(read)} was read, which is the same in another notation"
     if written.strip(" \t\r\n\0") == read.strip(" \t\r\n\0"):
         return f" and {shown(read)} was read, which differs only in the space around it"
     if normalize_form(written) == normalize_form(read):

@@ -138,6 +138,7 @@ ALIKE = [
     ([1, 2], "[1, 2]", "[1,2] was written as a list and read as a string"),
     ({"a": 1}, '{"a": 1}', '{"a":1} was written as an object and read as a string'),
     ("a", "a\n", '"a" was written and "a\\n" was read, which differs only in the space around it'),
+    ([1], [[1]], "[1] was written and [[1]] was read, which is the same in another notation"),
     (7, " 7", "7 was written as a number and read as a string"),
 ]
 
