@@ -40,6 +40,14 @@ def test_a_short_story_names_the_suspects_that_it_has_no_room_for():
     )
 
 
+def test_no_lesser_fault_takes_the_place_of_the_likeliest():
+    faults = [fault("kill", 8, 12), fault("pause", 250, 400)]
+    account = Account.of(timed_run([op(1)], faults), suspect_ids=["kill-8", "pause-250"])
+    steps = what_happened(account, CRASH, most=2)
+    assert not any(step.fault for step in steps)
+    assert steps[-1].text.startswith("suspected: a crash of n1 at 8.000 s")
+
+
 def test_a_hunt_tells_the_fault_of_the_anomaly_from_which_its_worst_one_followed(samples):
     faults = [("kill", "n3", 12, 20), ("clock", "n1", 40, 45), ("clock", "n1", 50, 60)]
     lost = missed("lost-write", 52, 55)

@@ -65,10 +65,7 @@ def what_happened(account: Account, anomaly: Anomaly, most: int = STEPS_SHOWN) -
     """
     proof = proof_steps(account, anomaly)
     context = _Context(account, anomaly, proof)
-    steps = [*proof]
-    for group in context.offer_groups():
-        if len(steps) + len(group) <= most:
-            steps += group
+    steps = [*proof, *context.choose_steps(room=most - len(proof))]
     has_no_context = steps == proof and account.evidence.faults is None
     if not steps or has_no_context:
         return ()
@@ -232,8 +229,8 @@ class _Context:
     """The faults and the leaders around the proof of an anomaly.
 
     The constructor fixes the period of interest, from `_from_ns` to `_until_ns`, which covers the
-    proof and the beginnings of the suspected faults. `offer_groups` then yields steps. Once the
-    caller has taken those that fit, the other public methods write remarks about the rest.
+    proof and the beginnings of the suspected faults. `choose_steps` then takes the steps that fit,
+    and the other public methods write remarks about the rest.
     """
 
     def __init__(self, account: Account, anomaly: Anomaly, proof: Sequence[Event]) -> None:
@@ -271,7 +268,20 @@ class _Context:
         ends_ns += [fault.earliest_ns for fault in self._suspects]
         return max(ends_ns)
 
-    def offer_groups(self) -> Iterator[Sequence[Event]]:
+    def choose_steps(self, room: int) -> Sequence[Event]:
+        """Return the most important steps around the proof, at most `room` of them."""
+        # If the likeliest fault does not fit, a remark names it. Another fault in its place would
+        # look like the cause.
+        shows_faults = all(len(self._fault_steps(fault)) <= room for fault in self._suspects[:1])
+
+        steps: list[Event] = []
+        for group in self._offer_groups():
+            is_wanted = shows_faults or group[0].fault is None
+            if is_wanted and len(steps) + len(group) <= room:
+                steps += group
+        return steps
+
+    def _offer_groups(self) -> Iterator[Sequence[Event]]:
         """Yield groups of steps that are shown together or not at all, the most important first."""
         if self._from_ns is None:  # there is neither a proof nor a suspect
             return
