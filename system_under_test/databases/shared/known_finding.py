@@ -33,7 +33,8 @@ MISSING = (
 
 _CAUSAL = "write-co-read write-co-init-read write-hb-init-read cyclic-cf"
 """Violations of causal consistency, such as a read that misses a write on which it depends."""
-_CYCLES = "G-single-item G-nonadjacent-item G2-item"
+_CYCLES = "G0 G1c G-monotonic G-single-item G-nonadjacent-item G2-item"
+"""An append that no read shows is taken to come last, so a lost one can close any cycle."""
 """Cycles of dependencies between transactions, in which some read has missed a write."""
 LOST_OR_STALE = (
     *MISSING,
@@ -53,7 +54,7 @@ LOST_OR_STALE = (
     # Cycles that close only through the order within a process or in real time: "G0-realtime".
     *(
         f"{cycle}-{order}"
-        for cycle in _failures("list-append", f"G0 G1c G-monotonic {_CYCLES}")
+        for cycle in _failures("list-append", _CYCLES)
         for order in ("process", "realtime")
     ),
     "long-fork: long-fork",
