@@ -109,7 +109,8 @@ class KnownFinding(CatalogEntry):
     """A text that a daemon logs when the cause occurs; without it a failure counts as new."""
     introduced_in: str | None = None
     """The first release with the defect; in earlier ones a hunt reports such a failure as new. It
-    begins with a name, as in "PostgreSQL 18.4", if the system reports several versions."""
+    begins with a name, as in "PostgreSQL 18.4", if the system reports several versions. For a
+    control, it is the first release that has its options."""
     repaired_in: tuple[str, ...] = ()
     """The first release without the defect in each series, oldest first, as ("3.4.25", "3.5.8").
     From these on, and in all later series, a hunt reports such a failure as new."""

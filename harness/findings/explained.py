@@ -132,7 +132,14 @@ def _find_remedy(finding: KnownFinding, version: str) -> tuple[str, ...]:
                 return "--release", release
 
     added, removed = _find_option_changes(finding)
-    return () if removed else _format_options(added)  # a replay cannot leave an option out
+    if removed or not added:
+        return ()  # a replay cannot leave an option out
+
+    # The tested release may be too old for these options.
+    for control in _find_avoiding_controls(finding):
+        if control.introduced_in and _is_at_least(version, control.introduced_in) is False:
+            return *_format_options(added), "--release", control.introduced_in
+    return _format_options(added)
 
 
 def how_to_avoid(finding: KnownFinding) -> str | None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from failing_runs import crash, hunted, missed, run
+from failing_runs import ALL, crash, hunted, missed, run
 
 from splitbrain import catalog
 from splitbrain.core.evidence import VERSION_FACT, Log
@@ -60,6 +60,14 @@ def test_the_next_step_is_the_fix_or_the_option_or_else_to_accept(failure, label
     else:
         assert overview.commands["next"] == f"splitbrain run --replay {finding.name} {remedy}"
         assert after_run.endswith(remedy)
+
+
+@pytest.mark.parametrize(("version", "more"), [("2.9.25", ("--release", "2.10.0")), ("2.10.1", ())])
+def test_an_option_comes_with_a_release_that_has_it(version, more):
+    result = run([("power", ALL, 12, 20)], missed("lost-write", 10, 22))
+    evidence = replace(result.evidence, facts={VERSION_FACT: version})
+    [finding] = match_known_findings(replace(result.plan, system="nats"), result.verdicts, evidence)
+    assert finding.remedy == ("--option", "sync_always=true", *more)
 
 
 def test_a_new_finding_comes_before_a_worse_one_that_is_known():

@@ -94,6 +94,7 @@ FINDINGS = (
         "set",
         schedule=schedule(fault("outage", "power", 8.0, 0.0, "all")),
         options={"sync_always": True},
+        introduced_in="2.10.0",
         cluster_options={"disk": "ext4"},
         parameters={"consistency": "eventual"},
         rate_hz=50.0,
