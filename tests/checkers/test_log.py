@@ -13,7 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from scaling import scaled
 
-from splitbrain.checkers.data_types.log import Log, record, rules
+from splitbrain.checkers.data_types.log import Log, record
+from splitbrain.checkers.data_types.log import entries as log_entries
 from splitbrain.checkers.shared import numbering
 from splitbrain.core.columns import build_coded_column, iterate
 from splitbrain.core.errors import UsageError
@@ -355,7 +356,7 @@ def test_results_are_parsed_as_one_by_one(seed: int, monkeypatch: pytest.MonkeyP
 def test_parts_do_not_change_the_verdict(seed: int, monkeypatch: pytest.MonkeyPatch):
     rows = drawn(Random(seed))
     whole = judge(*rows, settled=True)
-    monkeypatch.setattr(rules, "_AT_ONCE", 2)
+    monkeypatch.setattr(log_entries, "_AT_ONCE", 2)
     monkeypatch.setattr(numbering, "_AT_ONCE", 2)
     assert judge(*rows, settled=True) == whole
 

@@ -22,8 +22,9 @@ import numpy as np
 
 from splitbrain.checkers.data_types.log.committed import QUERY_COMMITTED, find_impossible_commits
 from splitbrain.checkers.data_types.log.record import Record
-from splitbrain.checkers.data_types.log.rules import Rules, Violation
+from splitbrain.checkers.data_types.log.rules import Rules
 from splitbrain.checkers.data_types.log.transactions import CYCLE_NAMES, Transactions
+from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import anomaly, final_phase, has_settled, limit_per_name
 from splitbrain.checkers.shared.phrases import Phrases, counted, shown

@@ -25,7 +25,7 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.checkers.data_types.log.record import Record
-from splitbrain.checkers.data_types.log.rules import Violation
+from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.positions import index_in
 from splitbrain.core.columns import Integers, order_by
 

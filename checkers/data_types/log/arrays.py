@@ -1,0 +1,44 @@
+"""Operations on arrays of integers that the rules for logs need."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers
+
+
+def find_group_starts(major: Integers, minor: Integers) -> Booleans:
+    """Return where a new pair of values begins in two columns that are sorted together."""
+    is_start = np.ones(len(major), np.bool_)
+    is_start[1:] = (np.diff(major) != 0) | (np.diff(minor) != 0)
+    return is_start
+
+
+def count_occurrences(values: Integers, among: Integers) -> Integers:
+    """Return how often each value occurs in `among`."""
+    table = np.sort(among)
+    return np.searchsorted(table, values, "right") - np.searchsorted(table, values)
+
+
+def shift_right(values: Integers, fill: int) -> Integers:
+    """Return the predecessor of each value, and `fill` for the first one."""
+    return np.append(fill, values)[:-1]
+
+
+def fill_forward(values: Integers, is_set: Booleans) -> Integers:
+    """Replace each value that is not set by the last one before it that is."""
+    last_set: Integers = np.maximum.accumulate(np.where(is_set, np.arange(len(values)), 0))
+    return values[last_set]
+
+
+def mask_mixed_groups(values: Integers, group: Integers) -> Booleans:
+    """Return, for each item, whether its group contains more than one distinct value.
+
+    group: the number of each item's group. The numbers must be small, since they index an array.
+    """
+    # Keep any one value of each group, and compare all others with it.
+    sample = np.zeros(int(group.max(initial=0)) + 1, np.int64)
+    sample[group] = values
+    has_several = np.zeros(len(sample), np.bool_)
+    has_several[group[sample[group] != values]] = True
+    return has_several[group]
