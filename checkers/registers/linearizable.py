@@ -26,17 +26,14 @@ from typing import Any, ClassVar
 
 import numpy as np
 
+from splitbrain.checkers.registers.linearizability.decided_keys import DecidedKeys, SearchResults
 from splitbrain.checkers.registers.linearizability.encoding import UNSEEN, EncodedKey, Encoder
-from splitbrain.checkers.registers.linearizability.findings import (
-    DecidedKeys,
-    SearchResults,
-    Totals,
-)
 from splitbrain.checkers.registers.linearizability.register_route import (
     ClusterResults,
     judge_by_clusters,
 )
 from splitbrain.checkers.registers.linearizability.searches import search_keys
+from splitbrain.checkers.registers.linearizability.totals import Totals
 from splitbrain.checkers.registers.linearizability.version_route import confirm_by_versions
 from splitbrain.checkers.registers.models import (
     MODELS,
