@@ -15,7 +15,7 @@ from splitbrain.report.commands import command_line
 from splitbrain.report.durations import NS_PER_MS, duration_text
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.clues import clues_of
-from splitbrain.report.explanation.what_happened import just_before
+from splitbrain.report.explanation.proof_steps import just_before
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.headline import count_text
 from splitbrain.report.operation_times import event_times, touches, window_ns

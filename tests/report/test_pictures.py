@@ -23,9 +23,9 @@ from splitbrain.core.journal import Observe
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.explanation.account import Account
+from splitbrain.report.explanation.proof_steps import proof_steps
 from splitbrain.report.explanation.record_words import record_phrase
 from splitbrain.report.explanation.sentence import sentence
-from splitbrain.report.explanation.what_happened import proof_steps
 from splitbrain.report.glyphs import ASCII, UNICODE
 from splitbrain.report.pictures.choice import picture_of
 from splitbrain.report.scene import Scene

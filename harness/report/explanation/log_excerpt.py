@@ -21,7 +21,8 @@ from splitbrain.core.verdict import Anomaly
 from splitbrain.report.durations import NS_PER_MS
 from splitbrain.report.explanation.account import Account, Logs
 from splitbrain.report.explanation.event import Event, EventKind, in_order
-from splitbrain.report.explanation.what_happened import proof_steps, what_happened
+from splitbrain.report.explanation.proof_steps import proof_steps
+from splitbrain.report.explanation.what_happened import what_happened
 
 HEADING = "logs from the fault to the anomaly"
 LINES_SHOWN = 200

@@ -18,7 +18,8 @@ from rich.text import Text
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.explanation.clues import FILES, Row, clue_sections
 from splitbrain.report.explanation.event import Event, EventKind
-from splitbrain.report.explanation.what_happened import STEPS_SHOWN, proof_steps, what_happened
+from splitbrain.report.explanation.proof_steps import proof_steps
+from splitbrain.report.explanation.what_happened import STEPS_SHOWN, what_happened
 from splitbrain.report.headline import count_text
 from splitbrain.report.pictures.choice import picture_of
 from splitbrain.report.scene import Scene
