@@ -20,7 +20,7 @@ from splitbrain.runs.batch import start_batch
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import is_attached
-from splitbrain.shrinking.attempts import attempt_of
+from splitbrain.shrinking.attempt_outcome import attempt_of
 from splitbrain.util.passwords import passwords_in
 
 _CONNECTION_OPTIONS = ("port", "user", "database", "tls", "emulated")

@@ -30,7 +30,8 @@ from splitbrain.core.findings import Tally, is_decisive
 from splitbrain.core.places import describe_place
 from splitbrain.core.run import Plan
 from splitbrain.parallel.clusters.pool import Run
-from splitbrain.shrinking.attempts import Attempt, Attempts, tally_of
+from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
+from splitbrain.shrinking.attempts import Attempts
 from splitbrain.shrinking.excerpts import (
     KILLS,
     Candidate,

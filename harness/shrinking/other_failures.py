@@ -8,7 +8,7 @@ from pathlib import Path
 
 from splitbrain.findings.incidents import Incident
 from splitbrain.findings.matching import is_same_finding
-from splitbrain.shrinking.attempts import Attempt
+from splitbrain.shrinking.attempt_outcome import Attempt
 from splitbrain.store.run_copy import RunCopy
 
 

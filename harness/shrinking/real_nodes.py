@@ -23,18 +23,12 @@ from splitbrain.findings.incidents import split_into_incidents
 from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.runs.hosts.attached_service import UnfitServiceError
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.shrinking.attempts import (
-    Attempt,
-    attempting,
-    faults_of,
-    places_in,
-    suspects_in,
-    tally_of,
-    triggers_in,
-)
+from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
+from splitbrain.shrinking.attempts import attempting
 from splitbrain.shrinking.excerpts import excerpts_of
 from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
 from splitbrain.shrinking.other_failures import OtherFailures
+from splitbrain.shrinking.possible_causes import faults_of, places_in, suspects_in, triggers_in
 from splitbrain.store.needs_file import origin_of, write_needs
 from splitbrain.store.other_runs_file import add_other_runs, read_other_runs
 from splitbrain.store.run_copy import RunCopy

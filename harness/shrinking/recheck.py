@@ -26,7 +26,8 @@ from splitbrain.core.run import Plan
 from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.commands import command_line
 from splitbrain.runs.hosts.attached_service import UnfitService
-from splitbrain.shrinking.attempts import Attempt, Attempts, attempting, tally_of
+from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
+from splitbrain.shrinking.attempts import Attempts, attempting
 from splitbrain.shrinking.excerpts import TAIL_S
 
 MISS_CHANCE = 0.02

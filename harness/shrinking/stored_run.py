@@ -37,10 +37,11 @@ from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import describe_hash_mismatch
 from splitbrain.runs.simulate import simulate
-from splitbrain.shrinking.attempts import attempt_of, faults_of, suspects_in, tally_of
+from splitbrain.shrinking.attempt_outcome import attempt_of, tally_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of, without_faults
 from splitbrain.shrinking.oracle import EmulatedOracle, Oracle, SimulatedOracle, target_of
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults
+from splitbrain.shrinking.possible_causes import faults_of, suspects_in
 from splitbrain.shrinking.real_nodes import shrink_on_real_nodes
 from splitbrain.shrinking.shrinker import Shrinker
 from splitbrain.store.needs_file import origin_of, read_needs, write_needs

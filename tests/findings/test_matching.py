@@ -30,7 +30,8 @@ from splitbrain.findings.matching import find_recurring_symptom, has_frames, is_
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.experiments import Experiments
 from splitbrain.report.safe_text import escape_markdown
-from splitbrain.shrinking.attempts import attempt_of, triggers_in
+from splitbrain.shrinking.attempt_outcome import attempt_of
+from splitbrain.shrinking.possible_causes import triggers_in
 
 SYMPTOMS = {
     "lost": Symptom("linearizable", "lost-write"),

@@ -6,7 +6,7 @@ from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFault, Heal, Inject, Played, ProbeOutage, Scenario, Sleep
 from splitbrain.runs.simulate import simulate
-from splitbrain.shrinking.attempts import attempt_of
+from splitbrain.shrinking.attempt_outcome import attempt_of
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 
 

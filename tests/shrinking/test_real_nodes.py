@@ -30,7 +30,8 @@ from splitbrain.core.scenario import (
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
 from splitbrain.findings.incidents import Incident
 from splitbrain.parallel.clusters.pool import Run
-from splitbrain.shrinking.attempts import Attempt, Attempts, attempt_of
+from splitbrain.shrinking.attempt_outcome import Attempt, attempt_of
+from splitbrain.shrinking.attempts import Attempts
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 from splitbrain.shrinking.fault_search import NO_FAULTS, FaultSearch, Tried
 from splitbrain.shrinking.other_failures import OtherFailures
