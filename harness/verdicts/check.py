@@ -54,9 +54,9 @@ from splitbrain.util.resource_limits import USUAL, Limits, within
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.checker_building import build_checker, build_checkers
 from splitbrain.verdicts.chosen_model import has_own_state, require_model
+from splitbrain.verdicts.files.field_meanings import FIELD_MEANINGS, IGNORED
 from splitbrain.verdicts.files.final_reads import with_final_facts
 from splitbrain.verdicts.files.history_file import check_file
-from splitbrain.verdicts.files.meanings import FIELD_MEANINGS, IGNORED
 from splitbrain.verdicts.judge import STREAMED, judge_all, judge_run, overall
 from splitbrain.verdicts.lost_evidence import find_missing_checkers
 from splitbrain.verdicts.options import INITIAL, CheckOptions, Recipes, adjust_facts, with_facts

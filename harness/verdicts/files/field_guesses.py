@@ -18,7 +18,7 @@ from splitbrain.checkers.registers.linearizability.clusters import number_column
 from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn, mark_present_rows
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.formats.operation_names import RESULT_ONLY_OPERATIONS
-from splitbrain.verdicts.files.meanings import ACKNOWLEDGED, FAILURE_WORDS, KEY, OK, VALUE
+from splitbrain.verdicts.files.field_meanings import ACKNOWLEDGED, FAILURE_WORDS, KEY, OK, VALUE
 from splitbrain.verdicts.files.misfit import select_named
 
 

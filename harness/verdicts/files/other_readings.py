@@ -35,10 +35,9 @@ from splitbrain.formats.field_names import LOGGER_FIELDS, to_snake_case
 from splitbrain.verdicts.files import final_reads
 from splitbrain.verdicts.files.delete_answers import DELETE_ANSWER_MEANINGS, list_plausible_meanings
 from splitbrain.verdicts.files.dropped_answers import has_informative_errors, may_return_previous
-from splitbrain.verdicts.files.field_guesses import (
-    ALL_GUESSES,
-    FLAG_GUESSES,
-)
+from splitbrain.verdicts.files.field_guesses import ALL_GUESSES, FLAG_GUESSES
+from splitbrain.verdicts.files.field_meanings import IGNORED
+from splitbrain.verdicts.files.field_names import ARGUMENT, COMPLETED_VALUE, RESULT, find_field
 from splitbrain.verdicts.files.initial_value import (
     NOT_FOUND_MARKER,
     READ_STEP_NAMES,
@@ -49,12 +48,6 @@ from splitbrain.verdicts.files.initial_value import (
     find_preloaded_values,
     has_read_of_unwritten_null,
     may_be_initial,
-)
-from splitbrain.verdicts.files.meanings import (
-    IGNORED,
-    RESULT,
-    VALUE,
-    find_field,
 )
 from splitbrain.verdicts.files.reading import HistoryFile, Reading
 from splitbrain.verdicts.options import CHECKERS_WITH_CONSISTENCY, INITIAL, CheckOptions
@@ -103,9 +96,9 @@ def other_readings(
     yield from _propose_initial_values(file, reading, options, anomalies, suspects)
     yield from _propose_log_conventions(file, reading, options)
     yield from _propose_weaker_level(file, reading, options)
-    # `ignored` has the fields of the file that the importer did not use. Its entry `VALUE` has the
+    # `ignored` has the fields of the file that the importer did not use. `COMPLETED_VALUE` has the
     # values in the completion records of writes.
-    if options.written is None and VALUE in file.imported.ignored:
+    if options.written is None and COMPLETED_VALUE in file.imported.ignored:
         yield OtherReading(
             replace(options, written="completed"),
             "writes stored the value that they completed with",
@@ -132,12 +125,14 @@ def stricter_readings(
     # `RESULT` is the name by which `--field` refers to what the database answered to a write or a
     # delete. If it is in `options.fields`, the user has said what these answers mean.
     is_undecided = (
-        options.written is None and RESULT not in options.fields and VALUE in imported.ignored
+        options.written is None
+        and RESULT not in options.fields
+        and COMPLETED_VALUE in imported.ignored
     )
     if (
         is_undecided
         and "write" in imported.history.functions
-        and may_return_previous(imported.history, imported.ignored[VALUE])
+        and may_return_previous(imported.history, imported.ignored[COMPLETED_VALUE])
     ):
         yield OtherReading(
             replace(options, written="swapped"),
@@ -157,7 +152,7 @@ def readings_of_deletes(
     if reading.checker != "linearizable":
         return
 
-    write_answers = file.imported.ignored.get(VALUE)
+    write_answers = file.imported.ignored.get(COMPLETED_VALUE)
     if write_answers is not None and len(write_answers) != len(reading.history):
         # `--preloaded` has added writes, so the rows of the file no longer match the history's.
         write_answers = None
@@ -413,12 +408,16 @@ def _propose_ignored_field(
 
 def _list_candidate_fields(file: HistoryFile, reading: Reading) -> list[str]:
     """Return the fields that may hold data, unlike those that say when or where something ran."""
-    names = [name for name in file.imported.ignored if name != VALUE and name not in LOGGER_FIELDS]
+    names = [
+        name
+        for name in file.imported.ignored
+        if name != COMPLETED_VALUE and name not in LOGGER_FIELDS
+    ]
     names = [name for name in names if not _METADATA_FIELD.search(to_snake_case(name))]
     has_keys = mark_present_rows(reading.history.key).any()
     if has_keys:
         names = [name for name in names if not _SERVER_FIELD.search(to_snake_case(name))]
     if reading.checker == "mutex":
-        # The argument of an acquire, which `--field` calls `VALUE`, may name the lock.
-        names.append(VALUE)
+        # The argument of an acquire may name the lock.
+        names.append(ARGUMENT)
     return names

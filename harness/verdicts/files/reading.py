@@ -42,9 +42,10 @@ from splitbrain.verdicts.files.delete_answers import (
     with_delete_answers,
 )
 from splitbrain.verdicts.files.dropped_answers import with_observed_errors, with_previous_values
+from splitbrain.verdicts.files.field_names import COMPLETED_VALUE
 from splitbrain.verdicts.files.initial_value import infer_initial_value, prepend_initial_writes
 from splitbrain.verdicts.files.jepsen_store import WORKLOADS, JepsenTest
-from splitbrain.verdicts.files.meanings import VALUE, apply_meanings
+from splitbrain.verdicts.files.meanings import apply_meanings
 from splitbrain.verdicts.files.misfit import Misfit, find_misfit
 from splitbrain.verdicts.options import CHECKERS_WITH_CONSISTENCY, CheckOptions, Recipe, Recipes
 
@@ -141,7 +142,7 @@ def _use_whole_answers(imported: Imported, options: CheckOptions) -> Imported:
     initial = Facts(imported.facts).initial
     if options.written == "swapped":
         # The importer sets aside the values that writes returned, if any differs from its argument.
-        answers = imported.ignored.get(VALUE, history.argument)
+        answers = imported.ignored.get(COMPLETED_VALUE, history.argument)
         history = with_previous_values(history, answers, initial)
         notes.append("writes returned the value that they replaced: read as compare-and-sets")
     if options.deleted is not None and options.deleted in DELETE_ANSWER_MEANINGS:
