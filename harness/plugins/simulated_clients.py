@@ -1,4 +1,9 @@
-"""Asks a system for its simulated clients, which `System` does not declare."""
+"""Asks a system for the clients that the simulator runs.
+
+A user's methods are called through `guard`, which limits their time and checks their results. It
+takes the limit and the result's type from the method's declaration in the base class. `System` does
+not declare `client_core`, which only simulated systems have, so that of `client` is used for it.
+"""
 
 from dataclasses import replace
 
@@ -12,9 +17,9 @@ from splitbrain.plugins.calls import guard
 
 
 def client_cores(system: object, vocabulary: Vocabulary, topology: Topology) -> ClientCoreFactory:
-    """Call a system's `client_core` under the same rules as its `client`."""
+    """Return the system's factory of simulated clients."""
     simulated = require_simulated(system)
-    member = members_of(System)["client"]
-    return guard("system", simulated, replace(member, name="client_core"), simulated.client_core)(
-        vocabulary, topology
-    )
+    client_declaration = members_of(System)["client"]
+    declaration = replace(client_declaration, name="client_core")
+    guarded_client_core = guard("system", simulated, declaration, simulated.client_core)
+    return guarded_client_core(vocabulary, topology)

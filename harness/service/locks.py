@@ -1,12 +1,14 @@
-"""Finds the locks that are refused although their last holder has released them.
+"""Finds the locks that are declined although their last holder has released them.
+
+An acquire is *declined* if the service answers that the lock is taken.
 
 The problem: a service whose release frees nothing grants each lock once. That breaks no rule of
-mutual exclusion, and new locks still work. But a correct service also refuses a free lock for a
+mutual exclusion, and new locks still work. But a correct service also declines a free lock for a
 moment, when two clients race for it, and the load soon moves on to other locks.
 
 The method: a lock is certainly free if each grant has a confirmed release, and no acquire has an
-unknown outcome. If the clients' later attempts to acquire it were all refused, the lock is added to
-the checklist of what must work again after healing.
+unknown outcome. If the clients' later attempts to acquire it were all declined, the lock is added
+to the checklist of what must work again after healing.
 
 The final phase then asks for that very lock until it is granted or the recovery bound has passed.
 """
@@ -29,31 +31,39 @@ _NO_ROWS: Integers = np.empty(0, np.int64)
 
 def find_stuck_locks(service: Service) -> Iterator[Outage]:
     """Yield an outage for each lock that nobody has got since its confirmed release."""
-    # Only the built-in acquire and release are judged. A user's declarations do not say which
-    # operation gives back what another one takes.
-    for function in (ACQUIRE, RELEASE):
-        if (
-            function.name not in service.kind_masks
-            or service.meanings[function.name] is not function
-        ):
-            return
+    if not _uses_built_in_locks(service):
+        return
 
-    # A client reports a refusal as `Ok(applied=False)`, or else as `Fail`. The mask is used only
-    # for acquires after the last grant, so every `Ok` among them is a refusal.
-    is_refusal = service.is_ok
-    if not service.marks_refusals(ACQUIRE.name):
-        is_refusal = service.history.outcome == FAIL_CODE
-    is_refusal = is_refusal & service.met_no_fault  # ignore operations that overlap a fault
-
+    is_declined_outside_faults = _select_declined(service) & service.met_no_fault
     took_effect = service.history.took_effect
     for rows in _group_rows_by_key(service.key_codes):
         attempts = _find_attempts_since_release(service, rows, took_effect)
-        if is_refusal[attempts].sum() < MIN_ATTEMPTS:
+        if is_declined_outside_faults[attempts].sum() < MIN_ATTEMPTS:
             continue
         # An acquire with an argument is not judged: it may ask for more permits than there are, or
         # name an owner.
         if service.get_invocation(int(attempts[0])).argument is None:
             yield _describe_outage(service, attempts)
+
+
+def _uses_built_in_locks(service: Service) -> bool:
+    """Return whether the history has acquires and releases, both with their built-in meaning.
+
+    A user's own declarations do not say which operation gives back what another one takes.
+    """
+    return all(
+        function.name in service.kind_masks and service.meanings[function.name] is function
+        for function in (ACQUIRE, RELEASE)
+    )
+
+
+def _select_declined(service: Service) -> Booleans:
+    """Return the operations with the outcome by which this client reports a declined acquire."""
+    client_reports_not_applied = service.marks_refusals(ACQUIRE.name)
+    if client_reports_not_applied:
+        return service.is_ok & ~service.history.applied
+    is_refused: Booleans = service.history.outcome == FAIL_CODE
+    return is_refused
 
 
 def _group_rows_by_key(keys: Integers) -> Iterator[Integers]:
@@ -92,13 +102,10 @@ def _find_attempts_since_release(
 
 
 def _describe_outage(service: Service, attempts: Integers) -> Outage:
-    """Return the outage of a lock that has refused these attempts.
-
-    The recovery bound counts from the first refusal or the last healing, whichever is later.
-    """
+    """Return an outage that began with these attempts and is still open: it has not ended."""
     first_attempt_ns = int(service.started_ns[attempts[0]])
     # The lock is taken to have worked until the first attempt. `chance` is the probability that so
-    # many failures in a row are a coincidence.
+    # many failures in a row are a coincidence, which is ruled out for a free lock.
     outage = service.build_open_outage(
         ACQUIRE.name, node=None, rows=attempts, chance=0.0, worked_ns=first_attempt_ns
     )
