@@ -9,7 +9,9 @@ from types import SimpleNamespace
 
 import failing_runs
 import pytest
+from msgspec import structs
 from sickly_store import BOUND_S, sickly_plan
+from timed_runs import fault, ns, op, timed_run
 
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.fault import At, Fault, Schedule
@@ -194,6 +196,19 @@ def test_a_run_that_is_stopped_while_only_reads_work_leaves_that_open():
     assert run.verdicts["recovery"].valid
     assert "succeeded in its last" in undecided_outage(replace(run, interrupted=True)).reason
     assert undecided_outage(replace(simulate(sickly_plan()), interrupted=True)) is None
+
+
+@pytest.mark.parametrize(
+    ("healed_s", "outcome", "is_open"),
+    [(200, "fail", True), (200, "ok", False), (15, "fail", False)],
+)
+def test_waiting_for_daemons_that_never_get_ready_leaves_an_outage_open(healed_s, outcome, is_open):
+    crash = fault("kill", 5, healed_s)
+    crash.append(structs.replace(crash[0], state=FaultState.HEALING, time_ns=ns(10)))
+    evidence = timed_run([op(1), op(12, outcome)], [crash])
+    verdicts = {"recovery": unknown("too few")}
+    stopped = replace(failing_runs.run([]), interrupted=True, evidence=evidence, verdicts=verdicts)
+    assert (undecided_outage(stopped) is not None) == is_open
 
 
 def test_waiting_for_a_dead_system_to_settle_counts_as_its_outage():
