@@ -48,6 +48,8 @@ EXIT_CODES = {
     "excused": 0,
     "warned": 0,
     "no-leader": 1,
+    "no-failover": 1,
+    "chain": 0,
 }
 RUNS = [(path.parts[-3], path.name) for path in sorted(HERE.glob("*/runs/*"))]
 RULES = {
