@@ -10,7 +10,7 @@ name seen so far. A field is removed by setting its attribute to `UNSET`, which 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -32,6 +32,8 @@ from splitbrain.formats.lines import DEPTH_LIMIT, require_shallow
 
 _MOST_NAMES = 200
 """Each decoded line has room for all names, so their number is limited."""
+_PART_BYTES = 32 * 1024
+"""Records are visited several times, which is faster while they fit into the processor's cache."""
 
 _STANDS_FOR = {
     **dict.fromkeys(KEY_NAMES, "key"),
@@ -58,16 +60,29 @@ class ExtraFields:
 
     def remove(self, block: bytes) -> bytes | None:
         """Return a block without its extra fields; None if it has none, or may be invalid."""
-        lines = list(filter(bytes.strip, block.split(b"\n")))
+        parts = []
+        for part in _split_into_parts(block):
+            reduced_part = self._remove_from_part(part)
+            if reduced_part is None:
+                return None
+            parts.append(reduced_part)
+        reduced = b"".join(parts)
+        return None if reduced == block else reduced
+
+    def _remove_from_part(self, part: bytes) -> bytes | None:
+        """Return some lines without their extra fields; None if they may be invalid."""
+        lines = list(filter(bytes.strip, part.split(b"\n")))
         try:
             records = self._decode(lines)
             extra_names = [name for name in self._attributes if self._is_extra(name, records)]
-            if not extra_names or _has_duplicate_fields(block, records):
+            if not extra_names:
+                return part
+            if _has_duplicate_fields(part, records):
                 return None
         except (msgspec.MsgspecError, ValueError, RecursionError):
             return None
 
-        if _may_be_too_deep(block):
+        if _may_be_too_deep(part):
             for line in lines:
                 require_shallow(line.decode(), self._path, 0)
 
@@ -134,6 +149,16 @@ class ExtraFields:
             ):
                 self._reported_names.add(name)
                 return
+
+
+def _split_into_parts(block: bytes) -> Iterator[bytes]:
+    """Yield whole lines, about `_PART_BYTES` at a time."""
+    begin = 0
+    while begin < len(block):
+        line_break = block.find(b"\n", begin + _PART_BYTES)
+        end = len(block) if line_break < 0 else line_break + 1
+        yield block[begin:end]
+        begin = end
 
 
 def _has_duplicate_fields(block: bytes, records: Sequence[msgspec.Struct]) -> bool:

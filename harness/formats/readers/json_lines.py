@@ -17,6 +17,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from io import BytesIO
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
@@ -154,6 +155,8 @@ def _add_ordinary(table: EventTable, block: bytes) -> bool:
     decoded fields are compared in number with the `":` that ends each name in the text.
     """
     try:
+        # If the first line has other fields, fail before the whole block is scanned.
+        _decoder.decode(BytesIO(block.lstrip(b"\r\n")).readline())
         block.decode()  # only to raise ValueError for invalid UTF-8
         block = block.strip(b"\r\n")
         records = _decode_block(block)
