@@ -15,7 +15,7 @@ from scaling import scaled
 
 from splitbrain.core.errors import UsageError
 from splitbrain.formats import lines, read, read_history, similar_lines
-from splitbrain.formats.readers import csv_table, json_lines
+from splitbrain.formats.readers import csv_table, extra_fields, json_lines
 from splitbrain.formats.recognize import detect_format
 
 TIMES = [
@@ -164,6 +164,7 @@ def describe_exactly(path):
 def _small_files_count_as_large(monkeypatch):
     """In a large file, lines that all differ are too many kinds: skip the first way of reading."""
     monkeypatch.setattr(csv_table, "_ARROW_FROM_BYTES", 0)
+    monkeypatch.setattr(extra_fields, "_PART_BYTES", 200)
     add = similar_lines.SimilarLines.add
 
     def add_if_rewritten(self, table, block):
