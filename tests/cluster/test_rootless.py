@@ -268,6 +268,14 @@ def test_run_of_an_ordinary_user_owns_its_files(ordinary, leaves_nothing):
     assert shown.returncode == 0, shown.stderr
 
 
+@pytest.mark.slow
+def test_several_clusters_work_without_root(ordinary, leaves_nothing):
+    options = ("--nodes", "1", "--nemesis", "none", "--time-limit", "4", "--rate", "50", "--json")
+    done = ordinary.run("-m", "splitbrain", "run", "--test-count", "3", "--workers", "2", *options)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert [json.loads(line)["verdict"] for line in done.stdout.splitlines()] == ["valid"] * 3
+
+
 def test_exit_code_of_errors_is_kept(ordinary, leaves_nothing):
     done = ordinary.run("-m", "splitbrain.cli.main", "run", "--system", "nonsense")
     assert done.returncode == 254
