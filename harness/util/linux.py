@@ -34,6 +34,15 @@ def dying_with_parent() -> tuple[str, ...]:
     return ("setpriv", "--pdeathsig", "KILL", "--") if shutil.which("setpriv") else ()
 
 
+def identify_outputs_and_namespaces() -> dict[str, Path]:
+    """Return the kernel's names for this thread's stdout, stderr and namespaces.
+
+    Raises: OSError on other systems.
+    """
+    links = ("fd/1", "fd/2", "ns/net", "ns/mnt", "ns/user")
+    return {link: Path("/proc/thread-self", link).readlink() for link in links}
+
+
 def children_of(pid: int | str) -> list[int]:
     """Return the children of a process, or of "self"; none where the system does not list them."""
     children: list[int] = []

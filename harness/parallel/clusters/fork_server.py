@@ -19,11 +19,8 @@ from multiprocessing import forkserver
 from pathlib import Path
 
 from splitbrain.parallel.calls.local_executor import StartMethod
-from splitbrain.util.linux import IS_LINUX
+from splitbrain.util.linux import IS_LINUX, identify_outputs_and_namespaces
 from splitbrain.util.signals import interrupts_blocked
-
-_INHERITED_LINKS = ("fd/1", "fd/2", "ns/net", "ns/mnt", "ns/user")
-"""The entries of /proc that name the output, the error output and the namespaces of a thread."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +29,7 @@ class _Inheritance:
 
     parent_pid: int
     environment: dict[str, str]
-    links: dict[str, Path]
+    outputs_and_namespaces: dict[str, Path]
 
 
 def choose_start_method() -> StartMethod:
@@ -63,5 +60,4 @@ def _start_server_once() -> _Inheritance | None:
 
 
 def _read_inheritance() -> _Inheritance:
-    links = {name: Path("/proc/thread-self", name).readlink() for name in _INHERITED_LINKS}
-    return _Inheritance(os.getpid(), dict(os.environ), links)
+    return _Inheritance(os.getpid(), dict(os.environ), identify_outputs_and_namespaces())
