@@ -498,6 +498,11 @@ class Service:
         """
         return int((self.started_ns[rows] >= from_ns + self.bound_ns).sum()) >= MIN_ATTEMPTS
 
+    @cached_property
+    def severe_faults(self) -> Sequence[FaultLife]:
+        """The faults that did more than slow the system down."""
+        return [life for life in self.faults if not {*life.effects} <= MILD_EFFECTS]
+
     def measure_failing_at_end_s(self) -> Mapping[str | None, float]:
         """Return for how many seconds each failing kind had only failed when the run ended.
 
@@ -508,12 +513,11 @@ class Service:
         if not self.is_ok.any():
             return {}
 
-        severe_faults = [life for life in self.faults if not {*life.effects} <= MILD_EFFECTS]
-        healed_ns = max((life.healed_ns or 0 for life in severe_faults), default=0)
+        healed_ns = max((life.healed_ns or 0 for life in self.severe_faults), default=0)
         # Nothing can have failed while the clients were held.
         since_ns = max([healed_ns, *self.final_record.clients_held_until_ns])
 
-        until_ns = self._find_end_of_waiting_ns(severe_faults)
+        until_ns = self._find_end_of_waiting_ns()
         last_success_ns = int(self.ended_ns[self.is_ok].max(initial=since_ns))
         failing_s: dict[str | None, float] = {None: (until_ns - last_success_ns) / NS}
         for kind in self.kind_masks:
@@ -522,11 +526,11 @@ class Service:
                 failing_s[kind] = length_s
         return failing_s
 
-    def _find_end_of_waiting_ns(self, severe_faults: Sequence[FaultLife]) -> int:
+    def _find_end_of_waiting_ns(self) -> int:
         """Return until when the run waited for service: usually, until its last request."""
         last_request_ns = int(self.started_ns.max())
         last_success_ns = int(self.started_ns[self.is_ok].max())
-        if not any(life.took_hold and life.at_ns > last_success_ns for life in severe_faults):
+        if not any(life.took_hold and life.at_ns > last_success_ns for life in self.severe_faults):
             return last_request_ns
 
         # Nothing has succeeded since a fault. The run may have gone on waiting for the system

@@ -14,7 +14,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from splitbrain.checkers.every_run.failover import WHILE_ONLY
-from splitbrain.core.effects import MILD_EFFECTS
 from splitbrain.core.facts import Facts
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
@@ -79,7 +78,7 @@ def _find_outage_at_end(result: RunResult, recovery: Verdict) -> UndecidedOutage
             )
 
     # A crash counts as a fault until its daemons are ready, so `failing` leaves that wait out.
-    waited_s = _measure_vain_healing_s(service)
+    waited_s = _measure_outage_while_healing_s(service)
     if result.interrupted and waited_s >= service.bound_s:
         reason = f"nothing succeeded in the {waited_s:.1f} s after its last fault began to heal"
         return UndecidedOutage(f"{reason}; it was stopped then", is_over=False)
@@ -91,9 +90,9 @@ def _find_outage_at_end(result: RunResult, recovery: Verdict) -> UndecidedOutage
     return None
 
 
-def _measure_vain_healing_s(service: Service) -> float:
+def _measure_outage_while_healing_s(service: Service) -> float:
     """Return how long the last healing of severe faults took; 0 if anything has succeeded since."""
-    severe = [life for life in service.faults if not {*life.effects} <= MILD_EFFECTS]
+    severe = service.severe_faults
     healing_ns = max((life.healing_ns or life.healed_ns or 0 for life in severe), default=0)
     healed_ns = max((life.healed_ns or 0 for life in severe), default=0)
     if (service.is_ok & (service.ended_ns > healing_ns)).any():
