@@ -1,0 +1,3 @@
+module blindquorum
+
+go 1.23
