@@ -1,0 +1,3 @@
+module blindbank
+
+go 1.23
