@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import re
 import shutil
@@ -10,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from statistics import median
 
 from splitbrain.core.journal import FaultEvent, FaultState, RecordStream
 from splitbrain.releases.build_tool import go_folders
@@ -19,10 +21,24 @@ sys.path.append(str(HERE.parent))
 from measured_hunts import Result, begin_table, hunt_all, parse_arguments, print_row  # noqa: E402
 
 BUILD = HERE.parents[1] / "build/blind"
-TABLES = {"seen": "README.md", "unseen": "unseen.md", "roles": "roles.md", "races": "races.md"}
-CORRECT = ("correct", "roles-correct", "engine-correct", "table-correct")
-SYSTEMS = {"roles": "roles_system.py", "engine": "races_system.py", "table": "races_system.py"}
+TABLES = {
+    "seen": "README.md",
+    "unseen": "unseen.md",
+    "roles": "roles.md",
+    "quorum": "quorum.md",
+    "bank": "bank.md",
+    "races": "races.md",
+}
+SYSTEMS = {
+    "roles": "roles_system.py",
+    "quorum": "quorum_system.py",
+    "bank": "bank_system.py",
+    "engine": "races_system.py",
+    "table": "races_system.py",
+}
 """By the directory of a store, with which the names of its mistakes begin; the Raft store apart."""
+CORRECT = ("correct", *(f"{source}-correct" for source in SYSTEMS))
+SINGLE_NODE_STORES = ("engine", "table")
 LEADER = {"role": "data", "nodes": "leader"}
 TAKEOVER = re.compile(r"primary of epoch (\d+) at monotonic_ns=(\d+)")
 
@@ -69,6 +85,14 @@ def _read_leader_faults(run: Path) -> Iterator[FaultEvent]:
             yield event
 
 
+def describe_median_time(results: Iterable[Result]) -> str:
+    """Return the median time to a finding. A hunt that found nothing is slower than any other."""
+    median_s = median(result.elapsed_s if result.anomalies else math.inf for result in results)
+    if median_s == math.inf:
+        return "none, since at least half of the hunts found nothing"
+    return f"{median_s:.0f} s"
+
+
 def main() -> int:
     """Print a row as each hunt ends, and then the totals."""
     given, grouped = _arguments(), groups()
@@ -88,6 +112,8 @@ def main() -> int:
         if done := [results[name] for name in members if name in results]:
             count = sum(bool(result.anomalies) for result in done)
             print_row(f"**{group}**", f"{count} of {len(done)}", "", done)
+    if with_mistakes := [results[name] for name in results if name not in CORRECT]:
+        print(f"\nmedian time to a finding: {describe_median_time(with_mistakes)}")
     if "roles" in sources:
         _print_aim(root)
     found_count = sum(bool(results[name].anomalies) for name in results if name not in CORRECT)
@@ -134,10 +160,12 @@ def _build_go(source: str, program: str) -> None:
 
 def _options(name: str, seed: int) -> list[str]:
     system = HERE / SYSTEMS.get(_source_of(name), "system.py")
-    mistake = "correct" if name == "roles-correct" else name
+    is_single_node = _source_of(name) in SINGLE_NODE_STORES
+    # The stores of one node share a system file, which tells them apart by the name.
+    mistake = "correct" if name in CORRECT and not is_single_node else name
     options = ["--system", str(system), "--option", f"mistake={mistake}"]
-    if _source_of(name) in ("engine", "table"):
-        options += ("--nodes", "1")  # they do not replicate
+    if is_single_node:
+        options += ("--nodes", "1")
     return [*options, "--fail-fast", "--seed", str(seed)]
 
 

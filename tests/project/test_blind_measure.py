@@ -24,11 +24,13 @@ def result_of(repository):
 
 def test_the_tables_list_each_mistake_once(measure, repository):
     source = (repository / "benchmarks/blind/store/mistakes.go").read_text()
-    seen, unseen, roles, races = measure["groups"]().values()
+    groups = measure["groups"]()
+    seen, unseen, races = groups["seen"], groups["unseen"], groups["races"]
     assert sorted(seen + unseen) == sorted(re.findall(r'mistake\("(.+)"\)', source))
     assert len(seen) == 2 * len(unseen)
-    source = (repository / "benchmarks/blind/roles/mistakes.go").read_text()
-    assert roles == re.findall(r'mistake\("(.+)"\)', source)
+    for store in ("roles", "quorum", "bank"):
+        source = (repository / "benchmarks/blind" / store / "mistakes.go").read_text()
+        assert groups[store] == re.findall(rf'"({store}-[a-z])"', source)
     files = (
         repository / "benchmarks/blind" / name for name in ("engine/main.go", "table/server.c")
     )
@@ -67,3 +69,15 @@ def test_a_failure_of_the_harness_is_not_found(result_of, checker, exit_code, fo
 
 def test_a_hunt_without_a_summary_has_failed(result_of):
     assert result_of("", 1).error
+
+
+@pytest.mark.parametrize(
+    ("found", "median"),
+    [((True, True, True), "20 s"), ((False, True, True), "30 s"), ((False, False, True), "none")],
+)
+def test_a_miss_counts_as_slower_than_any_finding(measure, found, median):
+    results = [
+        measure["Result"](findings=[{"anomaly": "lost"}] * is_found, elapsed_s=elapsed_s)
+        for is_found, elapsed_s in zip(found, (10, 20, 30), strict=True)
+    ]
+    assert measure["describe_median_time"](results).startswith(median)
