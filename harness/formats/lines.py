@@ -41,9 +41,7 @@ def lines(path: Path) -> Iterator[tuple[int, str]]:
             while raw := file.readline(LINE_LIMIT_BYTES + 1):
                 number += 1
                 if len(raw) > LINE_LIMIT_BYTES:
-                    raise_malformed(
-                        f"a line of more than {LINE_LIMIT_BYTES // 1024**2} MB", path, number
-                    )
+                    _raise_too_long(path, number)
                 yield number, decode_line(raw, path, number)
     except OSError as error:
         raise UsageError(f"{path} cannot be read: {error.strerror}") from error
@@ -58,7 +56,8 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
     number = 1
     try:
         with require_file(path, FILE_LIMIT_BYTES).open("rb") as file:
-            while block := _next_block(file, path):
+            while block := _next_block(file):
+                _require_short_lines(block, path, number)
                 if number == 1:
                     block = block.removeprefix(codecs.BOM_UTF8)
                 yield number, block
@@ -67,16 +66,27 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
         raise UsageError(f"{path} cannot be read: {error.strerror}") from error
 
 
-def _next_block(file: IO[bytes], path: Path) -> bytes:
-    """Read a block up to the end of a line; that is found first, so that nothing is copied."""
+def _next_block(file: IO[bytes]) -> bytes:
+    """Read a block up to the end of a line; that is found first, so that nothing is copied.
+
+    A last line that is too long is cut off somewhere beyond the limit.
+    """
     begin = file.tell()
     file.seek(begin + _BLOCK_BYTES)
-    rest = file.readline(LINE_LIMIT_BYTES - _BLOCK_BYTES)
-    if len(rest) == LINE_LIMIT_BYTES - _BLOCK_BYTES and not rest.endswith(b"\n"):
-        message = f"a line of more than {LINE_LIMIT_BYTES // 1024**2} MB"
-        raise MalformedHistoryError(message, path=path)
+    rest = file.readline(LINE_LIMIT_BYTES + 1)
     file.seek(begin)
     return file.read(_BLOCK_BYTES + len(rest))
+
+
+def _require_short_lines(block: bytes, path: Path, first_line: int) -> None:
+    """Refuse a block with a line beyond the limit. Only its last line can be that long."""
+    last_line_begins = block.rfind(b"\n", 0, -1) + 1
+    if len(block) - last_line_begins > LINE_LIMIT_BYTES:
+        _raise_too_long(path, first_line + block.count(b"\n", 0, last_line_begins))
+
+
+def _raise_too_long(path: Path, line: int) -> NoReturn:
+    raise_malformed(f"a line of more than {LINE_LIMIT_BYTES // 1024**2} MB", path, line)
 
 
 def decode_line(raw: bytes, path: Path, number: int) -> str:

@@ -147,6 +147,20 @@ def test_limits_hold_before_the_content_is_read(tmp_path, monkeypatch):
         read_history(path)
 
 
+@pytest.mark.parametrize("short_lines", [0, 1, 20, 24, 25, 60])
+def test_the_limit_of_a_line_is_the_same_anywhere_in_a_block(tmp_path, monkeypatch, short_lines):
+    monkeypatch.setattr(limits, "LINE_LIMIT_BYTES", 400)
+    monkeypatch.setattr(limits, "_BLOCK_BYTES", 100)
+    path = tmp_path / "h.log"
+    longest = b"abc\n" * short_lines + b"x" * 399 + b"\nend\n"
+    path.write_bytes(longest)
+    assert b"".join(block for _, block in limits.blocks(path)) == longest
+
+    path.write_bytes(longest.replace(b"x", b"xx", 1))
+    with pytest.raises(MalformedHistoryError, match=rf"h\.log:{short_lines + 1}: a line of more"):
+        list(limits.blocks(path))
+
+
 def test_a_file_that_cannot_be_read_is_a_usage_error(tmp_path):
     with pytest.raises(UsageError, match="there is no file"):
         read_history(tmp_path / "none.edn")
