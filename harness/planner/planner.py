@@ -50,7 +50,11 @@ from splitbrain.planner.load_fitting import fit_clients, fit_length, make_time_t
 from splitbrain.planner.profile_chooser import ProfileChooser
 from splitbrain.planner.profiles import HEAVY
 from splitbrain.planner.repeats import Repeats
-from splitbrain.planner.rotation import Rotation, choose_faultless_interval
+from splitbrain.planner.rotation import (
+    Rotation,
+    choose_faultless_interval,
+    is_short_run_worthwhile,
+)
 from splitbrain.planner.run_faults import draw_faults, with_scenarios
 from splitbrain.planner.run_kinds import list_allowed_kinds
 from splitbrain.planner.run_outline import RunOutline
@@ -125,7 +129,7 @@ class Planner:
             hunt=self._hunt,
             runs_before_hunt=self._workloads.runs.total(),
             faultless_every=choose_faultless_interval(kinds, avoided, has_accepted=has_accepted),
-            has_short_first_run=lacks_files and not self._hunt.has_peers,
+            has_short_first_run=lacks_files and is_short_run_worthwhile(self._hunt),
         )
 
     def choose_plan(self, seed: int, left_s: float | None = None) -> Plan:

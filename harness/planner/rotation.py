@@ -25,9 +25,10 @@ from splitbrain.planner import filling
 from splitbrain.planner.fault_kinds import FaultKind
 from splitbrain.planner.hunt_settings import HuntSettings
 from splitbrain.planner.profile_chooser import ProfileChooser
-from splitbrain.planner.profiles import LIGHT, Profile
+from splitbrain.planner.profiles import LIGHT, SLOW_FAILOVER_S, Profile
 from splitbrain.planner.run_outline import RunSort
 from splitbrain.planner.workload_turns import REGISTER
+from splitbrain.runs.preparation.run_faults import get_failover_s
 
 EARLY_TURNS = 16
 """How many of the first turns keep the usual nodes and parameters. Most bugs need no others."""
@@ -48,11 +49,15 @@ class Rotation:
     faultless_every: int | None
     """One run in this many has no faults; None if there are no such runs."""
     has_short_first_run: bool
-    """Whether the first run is a short extra one that finds the data files. The most useful faults
-    for a system of one node cannot be planned until those are known."""
+    """Whether the first run is a short one that finds the data files. Disk faults and crashes at
+    file operations cannot be planned until those are known."""
 
     def choose_sort(self, run_number: int, profiles: ProfileChooser) -> RunSort:
         """Return the sort of a run: without faults, or else a chain, a fill or an ordinary one."""
+        sort = self._choose_by_series(run_number, profiles)
+        return replace(sort, is_short=run_number == 1 and self.has_short_first_run)
+
+    def _choose_by_series(self, run_number: int, profiles: ProfileChooser) -> RunSort:
         if self._is_faultless(run_number):
             # Such a run belongs to neither series, so its number serves as its turn.
             return replace(self._make_sort(LIGHT, turn=run_number), is_faultless=True)
@@ -71,10 +76,10 @@ class Rotation:
         if fills > self._count_fills_until(turn - 1):
             return self._make_sort(filling.choose_fill_profile(fills), turn)
 
-        # The count of ordinary runs selects the profile. A short first run is not counted, so it
-        # gets the same number as the next ordinary run.
+        # The count of ordinary runs selects the profile. Without chains the first run is an
+        # ordinary one. If it is short it is not counted, and gets the same number as the next.
         ordinary_runs = turn - fills
-        if self.has_short_first_run:
+        if self.has_short_first_run and not chain_runs:
             ordinary_runs -= 1
         return self._make_sort(profiles.choose_ordinary(max(1, ordinary_runs)), turn)
 
@@ -84,7 +89,6 @@ class Rotation:
             profile=profile,
             # The register workload comes first, since it has the strictest checker.
             preferred_workloads=(REGISTER,) if is_first_ordinary else profile.workloads,
-            is_short=turn == 1 and self.has_short_first_run,
             is_early=turn <= EARLY_TURNS,
             # Some bugs need several of the system's options together, so every other turn draws
             # them all. Otherwise each option keeps its default half of the time.
@@ -114,6 +118,18 @@ class Rotation:
         ordinary_runs = turn - self._count_fills_until(turn)
         share = self.hunt.weights.few_clients_share
         return int(ordinary_runs * share) > int((ordinary_runs - 1) * share)
+
+
+def is_short_run_worthwhile(hunt: HuntSettings) -> bool:
+    """Return whether a hunt should begin with a short run, to learn of the data files sooner.
+
+    A system of one node has few other faults. With peers, a short run pays only if its failovers
+    are over in seconds, and other clusters can test meanwhile.
+    """
+    if not hunt.has_peers:
+        return True
+    has_several_clusters = hunt.cluster_kind.keeps_hosts
+    return has_several_clusters and get_failover_s(hunt.usual.system) <= SLOW_FAILOVER_S
 
 
 def choose_faultless_interval(

@@ -25,7 +25,7 @@ class RunSort:
     is_faultless: bool = False
     """Whether the run has no faults. During faults, a bug that needs none may be mistaken for a
     finding that the user has accepted."""
-    is_short: bool
+    is_short: bool = False
     """Whether this is a first run with the shortest load, which shows where the system keeps its
     data files. Faults of those files cannot be planned until then."""
     is_early: bool

@@ -33,6 +33,7 @@ from splitbrain.hunt.plans import make_base_plans
 from splitbrain.hunt.trial import SEARCH_S, TrialResult, prepare_for_hosts
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
+from splitbrain.planner.times import SHORTEST_LOAD_S
 from splitbrain.planner.weights import USUAL_WEIGHTS, Weights
 from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.runs.preparation.prepare import prepare
@@ -271,6 +272,35 @@ def test_a_users_nemesis_is_aimed_at_single_nodes_beside_the_others(tmp_path):
     ]
     assert "leader" in targets
     assert "all" not in targets
+
+
+def is_short(plan: Plan) -> bool:
+    return plan.time_limit_s == SHORTEST_LOAD_S
+
+
+@pytest.mark.thorough(after=1)
+@pytest.mark.parametrize(
+    ("system", "cluster", "nodes", "begins_short"),
+    [
+        ("raft", "embedded", 3, True),
+        ("raft", "vagrant", 3, False),  # no other cluster tests meanwhile
+        ("raft", "vagrant", 1, True),
+        ("patroni", "embedded", 3, False),  # one failover outlasts a short load
+    ],
+)
+def test_a_short_first_run_finds_the_data_files(tmp_path, system, cluster, nodes, begins_short):
+    planner = Planner(planned(system, ("register",), cluster, node_count=nodes), tmp_path)
+    side_by_side = [planner.choose_plan(seed) for seed in range(3)]
+    assert [*map(is_short, side_by_side)] == [begins_short, False, False]
+
+
+@pytest.mark.thorough
+def test_a_short_run_for_chains_leaves_the_other_runs_in_their_order(tmp_path):
+    def list_loads(cluster):
+        plans = planned("raft", ("register",), cluster, node_count=3)
+        return [plan.rate_hz for plan in hunted(Planner(plans, tmp_path / cluster), 8)]
+
+    assert list_loads("embedded") == list_loads("vagrant")
 
 
 @pytest.mark.thorough
