@@ -14,7 +14,9 @@
 Runs differ in ways that make bugs easier to see:
 
 - If the system may elect leaders, the runs 1, 3, 5 and so on only make one leader after another
-  fail (`chain_writer.py`). The frequencies below, such as "every fifth", count the other runs.
+  fail (`chain_writer.py`). If its leader has to be guessed, those are the runs 1, 4, 7 and so on.
+  The frequencies below, such as "every fifth", count the other runs.
+- The first run may be short, so that the next ones know the data files and the failover time.
 - Many of the other runs without a heavy load have slow links or disks throughout.
 - On each node, one client only reads, and another has a timeout longer than the faults.
 - Some runs *fill* the system with data, by writing large values. From the third run

@@ -16,6 +16,7 @@ from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.planner.fault_kinds import CRASH, FaultKind
 from splitbrain.planner.weights import Weights
+from splitbrain.plugins.role_systems import reports_leader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +67,12 @@ def make_hunt_settings(
     limit_s: float | None,
     weights: Weights,
 ) -> HuntSettings:
-    """Return the settings of a hunt, adapted to its cluster."""
+    """Return the settings of a hunt, adapted to its system and its cluster."""
     has_peers = plans[0].node_count > 1
+    if not has_peers:
+        weights = weights.for_one_node()
+    elif not reports_leader(usual.system):
+        weights = weights.for_guessed_leader()
     return HuntSettings(
         plans={plan.workload: plan for plan in plans},
         usual=usual,
@@ -75,7 +80,7 @@ def make_hunt_settings(
         fixed=frozenset(fixed) | _list_unvarying_fields(plans[0]),
         limit_s=limit_s or math.inf,
         has_peers=has_peers,
-        weights=weights if has_peers else weights.for_one_node(),
+        weights=weights,
     )
 
 

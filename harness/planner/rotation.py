@@ -8,6 +8,8 @@ its series:
     turn of a chain run   1     2     3
     turn of another run      1     2     3
 
+If the system does not report its leader, only every third run is a chain run.
+
 At regular turns, one of the other runs *fills* the system with large values. The rest are
 *ordinary*. Once the user has accepted a finding, some runs of either series are replaced by runs
 without faults. Run numbers continue from earlier hunts in the same store.

@@ -15,6 +15,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+GUESSED_CHAIN_SHARE = 1 / 3
+"""The most that `chain_share` can be if the leader has to be guessed."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Weights:
@@ -114,6 +117,14 @@ class Weights:
             idle_runs=2,
             race_runs=2 * self.race_runs,
         )
+
+    def for_guessed_leader(self) -> Weights:
+        """Return the weights for a system that does not report its leader: fewer chains.
+
+        It may have no leader at all, and a chain that guesses wrong deposes nobody. Long chains
+        would then only delay the wrong clocks, slow links and disk faults of the other runs.
+        """
+        return replace(self, chain_share=min(self.chain_share, GUESSED_CHAIN_SHARE))
 
     def without(self, rule: str) -> Weights:
         """Return these weights with one of `RULES` switched off."""

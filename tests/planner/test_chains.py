@@ -67,6 +67,13 @@ def test_every_second_run_has_chains_and_some_of_those_have_no_crash(tmp_path):
     assert ["kill" in plan.nemeses for plan in runs[::2]] == [True, False]
 
 
+def test_every_third_run_has_chains_if_the_leader_is_guessed(tmp_path, repository):
+    newcomer = f"{repository / 'harness/templates/system.py'}:Example"
+    options = PlanOptions(cluster="embedded", system=newcomer, seed=0, nemeses=SILENCING)
+    planner = Planner(make_base_plans(options, ("register",)), tmp_path)
+    assert [seed for seed in range(7) if has_chains(planner.choose_plan(seed))] == [0, 3, 6]
+
+
 @pytest.mark.parametrize(("nemeses", "nodes"), [(SILENCING, 1), (SILENCING, 2), (("clock",), 3)])
 def test_no_run_has_chains_if_no_failover_is_possible(tmp_path, nemeses, nodes):
     plan = Planner(plans(nemeses, nodes), tmp_path).choose_plan(0)
