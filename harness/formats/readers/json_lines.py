@@ -79,6 +79,8 @@ def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTabl
     3. The same two again, after removing the fields that are not read.
     4. `parse_json_event`, line by line.
 
+    The blocks of a file are alike, so after a block that needed step 3, the next one begins there.
+
     Raises: MalformedHistoryError as `json_events`, though not always for the first invalid line.
     """
     table = EventTable()
@@ -90,12 +92,22 @@ def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTabl
     extra_fields = ExtraFields(path, read_line, reader_state)
     similar = SimilarLines(read_line, _LIST_SEPARATOR, reader_state)
     similar_when_reduced = SimilarLines(read_line, _LIST_SEPARATOR, reader_state)
-    for number, block in _read_blocks(path):
-        if similar.add(table, block) or _add_ordinary(table, block):
-            continue
 
+    def add_unchanged(block: bytes) -> bool:
+        return similar.add(table, block) or _add_ordinary(table, block)
+
+    def add_reduced(block: bytes) -> bool:
         reduced = extra_fields.remove(block)
-        if reduced and (similar_when_reduced.add(table, reduced) or _add_ordinary(table, reduced)):
+        if not reduced:
+            return False
+        return similar_when_reduced.add(table, reduced) or _add_ordinary(table, reduced)
+
+    first, second = add_unchanged, add_reduced
+    for number, block in _read_blocks(path):
+        if first(block):
+            continue
+        if second(block):
+            first, second = second, first
             continue
 
         texts = enumerate(block.split(b"\n"), start=number)
