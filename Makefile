@@ -14,7 +14,7 @@
 ## make gate          finds every planted bug, and nothing in correct systems: docs/development/gate.md
 ## make findings      reproduces known findings on real databases: docs/findings.md
 ## make recall        hunts releases with publicly known bugs: benchmarks/recall.md; six hours: ONLY=etcd
-## make blind         hunts 30 mistakes of four stores that the hunt does not know; an hour: ONLY=seen
+## make blind         hunts 38 mistakes of six stores that the hunt does not know; an hour: ONLY=seen
 ##
 ## CI is .ci/run. CONTRIBUTING.md describes it, and the targets for single kinds of tests.
 SHELL := /bin/sh

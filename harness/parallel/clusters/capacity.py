@@ -3,6 +3,9 @@
 The width is that number. It starts at 1. It grows by as many clusters as would fit into the free
 processor time and memory, if each used as much as the running ones. It falls by a quarter when
 memory is short, or when the processors have been overloaded for a while.
+
+A higher first width does not help a hunt. The additional runs would be planned before the first one
+has shown how the system works, and would delay that run. See benchmarks/blind/README.md.
 """
 
 from __future__ import annotations
