@@ -59,7 +59,7 @@ class ExtraFields:
         self._make_decoder(sorted(STANDARD_FIELDS))
 
     def remove(self, block: bytes) -> bytes | None:
-        """Return a block without its extra fields; None if it has none, or may be invalid."""
+        """Return a block without extra fields; None if it is unchanged, or may be invalid."""
         parts = []
         for part in _split_into_parts(block):
             reduced_part = self._remove_from_part(part)
@@ -76,7 +76,8 @@ class ExtraFields:
             records = self._decode(lines)
             extra_names = [name for name in self._attributes if self._is_extra(name, records)]
             if not extra_names:
-                return part
+                # Drop blank lines, as in the other parts, since the fast readers refuse them.
+                return b"".join(line + b"\n" for line in lines)
             if _has_duplicate_fields(part, records):
                 return None
         except (msgspec.MsgspecError, ValueError, RecursionError):
