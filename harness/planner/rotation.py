@@ -78,10 +78,10 @@ class Rotation:
         if fills > self._count_fills_until(turn - 1):
             return self._make_sort(filling.choose_fill_profile(fills), turn)
 
-        # The count of ordinary runs selects the profile. Without chains the first run is an
-        # ordinary one. If it is short it is not counted, and gets the same number as the next.
+        # The count of ordinary runs selects the profile. Without peers, a short first run has
+        # hardly any useful fault. So it is not counted, and gets the same number as the next.
         ordinary_runs = turn - fills
-        if self.has_short_first_run and not chain_runs:
+        if self.has_short_first_run and not self.hunt.has_peers:
             ordinary_runs -= 1
         return self._make_sort(profiles.choose_ordinary(max(1, ordinary_runs)), turn)
 

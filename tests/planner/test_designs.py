@@ -38,7 +38,7 @@ from splitbrain.planner.experience import locate_experience_file
 from splitbrain.planner.learned import with_learned
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
-from splitbrain.planner.weights import Weights
+from splitbrain.planner.weights import USUAL_WEIGHTS, Weights
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.service.watch import ServiceWatch
@@ -328,7 +328,8 @@ def test_a_rare_file_operation_of_admin_commands_is_tried_at_once(plans, tmp_pat
         FileOperation("example", "rename", "copy", 5),
     )
     given = plans("Compacting", nemeses=("kill", "file-crash", "admin"))
-    planner = Planner(given, tmp_path, ["node_count"])
+    # A run with chains would try no file operation.
+    planner = Planner(given, tmp_path, ["node_count"], weights=USUAL_WEIGHTS.without("chains"))
     hunted(planner, 2, observed=with_operations(log))
     effects = {"admin": frozenset({Effect.ADMINISTERS})}
     hunted(planner, 1, first=2, observed=with_operations(log, copy), effects=effects)
