@@ -408,5 +408,6 @@ def _create_runner(
         goals=goals,
         patience_s=search.patience_s,
         accepted=search.accepted,
+        ends_at_violation=search.ends_at_violation,
     )
     return PoolRunner(Pool(all_plans, search.store, workers, dask), call)

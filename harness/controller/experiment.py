@@ -11,6 +11,7 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
 from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.journal import JournalSource
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.roles import Roles
@@ -78,6 +79,9 @@ class Experiment:
     """In a hunt, the longest wait for the system to settle; None outside of hunts. It never cuts
     the wait below the recovery bound. If the system has not settled by then, the final reads get
     less time too."""
+    watch_for_violation: Callable[[JournalSource], Callable[[], str | None]] | None = None
+    """Given the journal, returns a function that explains a violation once the journal proves one.
+    A run with scenarios then ends its load early. Only hunts with `--fail-fast` set it."""
     script: ScriptSetting | None = None
     """None unless the plan has a script."""
 

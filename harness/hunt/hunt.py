@@ -198,8 +198,17 @@ class Hunt(Search):
     def trial(self) -> Callable[[Plan], TrialResult]:
         """The function that performs a run on new hosts."""
         return partial(
-            try_plan, store=self.store, goals=self.coverage.goals, accepted=self.accepted
+            try_plan,
+            store=self.store,
+            goals=self.coverage.goals,
+            accepted=self.accepted,
+            ends_at_violation=self.ends_at_violation,
         )
+
+    @property
+    def ends_at_violation(self) -> bool:
+        """Whether any violation ends the hunt, so that a run need not go on after proving one."""
+        return self.fail_fast and not self.accepted
 
     @property
     def ended(self) -> str | None:
@@ -308,8 +317,8 @@ class Hunt(Search):
             return False
         return self.used_s > LATE_SHARE * self.limit_s
 
-    def should_stop_runs(self) -> bool:
-        return self.is_late() or (self.fail_fast and bool(self.failures))
+    def is_decided(self) -> bool:
+        return self.fail_fast and bool(self.failures)
 
     def begin(self, runner: Runner) -> None:
         """Retest the findings of earlier hunts, if `--known` asks for that."""
@@ -353,7 +362,7 @@ class Hunt(Search):
             return "time is up"
         if self.limit_s is None and self.coverage.is_exhausted:
             return "no new behaviours are expected"
-        if self.fail_fast and self.failures:
+        if self.is_decided():
             return FAILED_FAST
 
         failed_runs = sum(
@@ -442,6 +451,8 @@ class Hunt(Search):
     def handle(self, result: TrialResult, runner: Runner) -> bool:
         """Count a run and announce its new findings; return whether there were any."""
         new_findings = self.record_run(result)
+        if self.is_decided():  # the other runs can end while the finding is being stored
+            runner.stop_runs()
         self._repeat_if_due(result, runner)
         self._say_observations_once()
 

@@ -34,6 +34,9 @@ class Runner(Workers[TrialResult], AbstractContextManager[object], Protocol):
     def start(self, plan: Plan, *, is_alone: bool = False) -> None:
         """Begin a run, or let it wait for its turn. is_alone: it gets a machine to itself."""
 
+    def stop_runs(self) -> None:
+        """Ask the unfinished runs to end early. `done` still returns their results."""
+
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         """Perform work that is not a run, such as shrinking a failure.
 
@@ -84,6 +87,9 @@ class ExecutorRunner:
         # simulated runs do not disturb each other.
         del is_alone
         self.executor.submit(self.trial, plan)
+
+    def stop_runs(self) -> None:
+        """Do nothing: simulated runs are short, and a run on real nodes blocks this process."""
 
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         self._callbacks[self.executor.submit(act)] = then
@@ -142,6 +148,11 @@ class PoolRunner:
     def start(self, plan: Plan, *, is_alone: bool = False) -> None:
         self._runs.append(self.pool.submit(self.make_call(plan), is_alone=is_alone))
 
+    def stop_runs(self) -> None:
+        for run in self._runs:
+            run.is_stopped = True
+        self.pool.poll()
+
     def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         # Call `act` right here. The executor only serves to wrap its outcome in a `Job`.
         executor = SerialExecutor()
@@ -150,10 +161,10 @@ class PoolRunner:
 
     def done(self, timeout_s: float | None) -> Sequence[TrialResult]:
         if time_is_up():
-            for run in self._runs:
-                run.is_stopped = True
+            self.stop_runs()
+        else:
+            self.pool.poll()
 
-        self.pool.poll()
         ended = [run for run in self._runs if run.outcome is not None]
         self._runs = [run for run in self._runs if run.outcome is None]
 

@@ -23,7 +23,11 @@ from splitbrain.hunt.runner import Runner
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.parallel.calls.executor import keep_busy
 from splitbrain.parallel.calls.job import ExecutorLostError
-from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
+from splitbrain.runs.deadline import (
+    cancelling_runs_when,
+    interrupting_runs_when,
+    stopping_runs_when,
+)
 from splitbrain.runs.hosts.kept_hosts import keeping_hosts
 from splitbrain.store.run_directory import require_store
 from splitbrain.store.summary_file import Summary, SummaryFile
@@ -121,13 +125,17 @@ class Search(ABC):
         """
         return False
 
+    def is_decided(self) -> bool:
+        """Return whether the search has its result, so that its unfinished runs are not needed."""
+        return False
+
     def should_stop_runs(self) -> bool:
         """Return whether to stop the unfinished runs on hosts that came from `plans`.
 
         Unlike `is_late`, this does not affect the runs of `finish`. For example, a hunt with
         `fail_fast` returns True after its first failure.
         """
-        return self.is_late()
+        return self.is_late() or self.is_decided()
 
     def to_value(self) -> Value:
         return self.summary().to_value()
@@ -198,9 +206,10 @@ def _perform_runs(
 ) -> None:
     """Keep the runner busy with the plans of a search, and pass the results to that search."""
     # A run that is only stopped may first wait for its system to recover. One that is also
-    # interrupted, after Ctrl-C, skips that wait.
+    # cancelled, or interrupted by Ctrl-C, skips that wait.
     with (
         stopping_runs_when(lambda: bool(pressed) or series.should_stop_runs()),
+        cancelling_runs_when(series.is_decided),
         interrupting_runs_when(lambda: bool(pressed)),
     ):
         series.begin(runner)

@@ -57,6 +57,7 @@ from splitbrain.findings.failures import (
 from splitbrain.findings.incidents import Incident, split_into_incidents
 from splitbrain.parallel.clusters.call import Call
 from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.runs.early_stop import end_load_at_violation
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import UnfitService, detect_unfit_service
 from splitbrain.runs.hosts.kept_hosts import KeptHosts, move_to_kept_hosts
@@ -146,18 +147,27 @@ class TrialResult:
 
 
 def try_plan(
-    plan: Plan, store: Path, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()
+    plan: Plan,
+    store: Path,
+    goals: Sequence[Goal],
+    accepted: Sequence[KnownFinding] = (),
+    *,
+    ends_at_violation: bool = False,
 ) -> TrialResult:
     """Execute a plan. Simulated runs are not stored, since they can be reproduced.
 
     goals: conditions on traces or logs. The result's `coverage` says which the run has reached.
     accepted: the findings that no longer fail the hunt.
+    ends_at_violation: on real nodes, end the load once the journal proves a violation.
     """
     try:
         if catalog.cluster_kind(plan.cluster).is_simulated:
             result = simulate(plan)
         else:
-            prepared = prepare_for_hosts(plan) if plan.scenarios else prepare(plan)
+            if plan.scenarios:
+                prepared = prepare_for_hosts(plan, ends_at_violation=ends_at_violation)
+            else:
+                prepared = prepare(plan)
             # Setting hosts up can take longer than a run, so use those of the previous run, if
             # they were kept. `shares_daemons` also allows reusing its daemons, where that is safe.
             prepared, hosts = move_to_kept_hosts(prepared, shares_daemons=True)
@@ -169,8 +179,14 @@ def try_plan(
     return _summarize_for_hunt(plan, result, goals, accepted)
 
 
-def prepare_for_hosts(plan: Plan) -> Prepared:
-    """Prepare a run on real nodes, with checkers that do not hold the hunt up."""
+def prepare_for_hosts(
+    plan: Plan, *, patience_s: float | None = None, ends_at_violation: bool = False
+) -> Prepared:
+    """Prepare a run on real nodes, with checkers that do not hold the hunt up.
+
+    patience_s: limits the wait for a system that does not settle; None for the usual wait.
+    ends_at_violation: end the load once the journal proves a violation.
+    """
 
     def limit_search(checker: Checker) -> Checker:
         """Return a built-in checker with `SEARCH_S` as its time limit, if it takes one."""
@@ -182,7 +198,11 @@ def prepare_for_hosts(plan: Plan) -> Prepared:
         return catalog.checker(checker.name, {**parameters, "time_limit_s": SEARCH_S})
 
     prepared = prepare(plan)
-    return replace(prepared, checkers=tuple(map(limit_search, prepared.checkers)))
+    checkers = tuple(map(limit_search, prepared.checkers))
+    experiment = replace(prepared.experiment, patience_s=patience_s)
+    if ends_at_violation:
+        experiment = end_load_at_violation(experiment, checkers)
+    return replace(prepared, checkers=checkers, experiment=experiment)
 
 
 def make_trial_call(
@@ -191,39 +211,45 @@ def make_trial_call(
     goals: Sequence[Goal],
     patience_s: float | None,
     accepted: Sequence[KnownFinding] = (),
+    *,
+    ends_at_violation: bool = False,
 ) -> Call:
     """Return a run of a hunt as a `Call`, which a worker of a pool executes and summarizes.
 
-    patience_s: limits the wait for a system that does not settle; None for the usual wait.
+    patience_s, ends_at_violation: as for `prepare_for_hosts`.
     """
+    prepare_run = partial(
+        prepare_for_hosts, patience_s=patience_s, ends_at_violation=ends_at_violation
+    )
     keeps_hosts = catalog.cluster_kind(plan.cluster).keeps_hosts
     execute_plan: Callable[..., RunResult] = execute
     if keeps_hosts:
-        execute_plan = partial(_execute_on_kept_hosts, patience_s=patience_s)
+        execute_plan = partial(_execute_on_kept_hosts, prepare_run=prepare_run)
     elif catalog.cluster_kind(plan.cluster).is_virtual:
-        execute_plan = partial(_execute_on_machines, patience_s=patience_s)
+        execute_plan = partial(_execute_on_machines, prepare_run=prepare_run)
     summarize = partial(_summarize_for_hunt, plan, goals=goals, accepted=accepted)
     return Call(execute_plan, plan, store, summarize, keeps_hosts)
 
 
 def _execute_on_machines(
-    plan: Plan, *, store: Path, monitor: Monitor, patience_s: float | None
+    plan: Plan, *, store: Path, monitor: Monitor, prepare_run: Callable[[Plan], Prepared]
 ) -> RunResult:
     """Execute a plan on virtual machines, which stay up between runs."""
-    prepared = prepare_for_hosts(plan)
-    prepared = replace(prepared, experiment=replace(prepared.experiment, patience_s=patience_s))
-    prepared, hosts = move_to_kept_hosts(prepared, shares_daemons=True)
+    prepared, hosts = move_to_kept_hosts(prepare_run(plan), shares_daemons=True)
     return execute(plan, store=store, monitor=monitor, prepared=prepared, hosts=hosts)
 
 
 def _execute_on_kept_hosts(
-    plan: Plan, *, store: Path, monitor: Monitor, hosts: KeptHosts, patience_s: float | None
+    plan: Plan,
+    *,
+    store: Path,
+    monitor: Monitor,
+    hosts: KeptHosts,
+    prepare_run: Callable[[Plan], Prepared],
 ) -> RunResult:
     """Execute a plan on the hosts that this worker keeps from one run to the next."""
-    prepared = prepare_for_hosts(plan)
-    experiment = hosts.place_experiment(
-        replace(prepared.experiment, patience_s=patience_s), shares_daemons=True
-    )
+    prepared = prepare_run(plan)
+    experiment = hosts.place_experiment(prepared.experiment, shares_daemons=True)
     placed = replace(prepared, experiment=experiment)
     result = execute(experiment.plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
     # If this run has traced where the daemons keep their data, later runs need not.

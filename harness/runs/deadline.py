@@ -3,13 +3,15 @@
 The caller sets a predicate for its thread, and each run polls it. That way the layers in between
 need not pass a deadline on.
 
-There are two predicates, one for each reason to stop:
+There are three predicates, one for each reason to stop:
 
-    reason               set by                  polled by
-    the time is used up  stopping_runs_when      time_is_up
-    Ctrl-C was pressed   interrupting_runs_when  is_interrupted
+    reason                       set by                  polled by
+    the time is used up          stopping_runs_when      time_is_up
+    the result is not needed     cancelling_runs_when    is_cancelled
+    Ctrl-C was pressed           interrupting_runs_when  is_interrupted
 
-After Ctrl-C a run should end quickly, so it does not wait for the system to recover.
+When the time is up, a run of a hunt first waits for the system to recover. A cancelled run does
+not. After Ctrl-C, the user's own code for healing faults gets less time too.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 
 _IS_LATE: ContextVar[Callable[[], bool]] = ContextVar("is_late", default=lambda: False)
+_IS_CANCELLED: ContextVar[Callable[[], bool]] = ContextVar("is_cancelled", default=lambda: False)
 _IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar(
     "is_interrupted", default=lambda: False
 )
@@ -35,6 +38,16 @@ def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
 
 
 @contextmanager
+def cancelling_runs_when(is_needless: Callable[[], bool]) -> Iterator[None]:
+    """Stop the runs of this thread without any wait, once `is_needless` returns True."""
+    token = _IS_CANCELLED.set(is_needless)
+    try:
+        yield
+    finally:
+        _IS_CANCELLED.reset(token)
+
+
+@contextmanager
 def interrupting_runs_when(is_pressed: Callable[[], bool]) -> Iterator[None]:
     """Pass a Ctrl-C that the caller has caught on to this thread's runs, once `is_pressed`."""
     token = _IS_INTERRUPTED.set(is_pressed)
@@ -42,6 +55,11 @@ def interrupting_runs_when(is_pressed: Callable[[], bool]) -> Iterator[None]:
         yield
     finally:
         _IS_INTERRUPTED.reset(token)
+
+
+def is_cancelled() -> bool:
+    """Return whether the caller no longer needs the results of its runs."""
+    return _IS_CANCELLED.get()()
 
 
 def is_interrupted() -> bool:

@@ -3,14 +3,18 @@
 This is `--stop-on-violation`. Every run has a `Control`, whose `stopped` it polls to learn whether
 it should end early. `EarlyStop` is a control that also follows the journal, and feeds the
 operations to a `RegisterStream`, which checks linearizability as they come.
+
+A hunt with `--fail-fast` uses the same stream, through `end_load_at_violation`. Its runs end only
+their load early. They still make the final reads, which tell a lost write from a stale read.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from splitbrain.checkers.registers.linearizability.stream import RegisterStream
+from splitbrain.checkers.registers.models import MODELS
 from splitbrain.controller.control import Control
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.cluster import Cluster
@@ -123,11 +127,35 @@ def make_early_stop(
 
     say: called with a message for the user when that happens.
     """
-    facts = merge_facts(experiment.system.facts, experiment.workload.facts)
-    initial_register_value = Facts(facts).initial
-    stream = RegisterStream(initial_register_value)
     return EarlyStop(
-        journal=JournalStream(run.follow_journal(), stream),
+        journal=_make_journal_stream(experiment, run.follow_journal()),
         say=say,
         every=_CALLS_PER_READ if experiment.cluster.cluster_kind.is_simulated else 0,
     )
+
+
+def end_load_at_violation(experiment: Experiment, checkers: Sequence[Checker]) -> Experiment:
+    """Return an experiment whose load ends once its journal proves a violation.
+
+    It is returned unchanged unless the stream is sure to agree with the checkers. A user's workload
+    may mean something else by `read` and `write`, and an attached service has data from before.
+    """
+    has_register_checker = any(map(_checks_registers, checkers))
+    if not has_register_checker or experiment.has_users_workload or experiment.cluster.is_attached:
+        return experiment
+
+    def watch_for_violation(journal: JournalSource) -> Callable[[], str | None]:
+        return _make_journal_stream(experiment, journal).look
+
+    return replace(experiment, watch_for_violation=watch_for_violation)
+
+
+def _checks_registers(checker: Checker) -> bool:
+    """Return whether a checker is `STREAMED` with a register model, which is its default."""
+    return checker.name == STREAMED and checker.parameters().get("model") in (None, *MODELS)
+
+
+def _make_journal_stream(experiment: Experiment, journal: JournalSource) -> JournalStream:
+    facts = merge_facts(experiment.system.facts, experiment.workload.facts)
+    initial_register_value = Facts(facts).initial
+    return JournalStream(journal, RegisterStream(initial_register_value))

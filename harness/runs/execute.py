@@ -36,7 +36,7 @@ from splitbrain.plugins.calls import with_timeout
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.tracebacks import located_error
 from splitbrain.report.page import PAGE
-from splitbrain.runs.deadline import is_interrupted, time_is_up
+from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
 from splitbrain.runs.early_stop import make_early_stop, require_early_stop_support
 from splitbrain.runs.hosts.kept_hosts import move_to_kept_hosts
 from splitbrain.runs.late_stop import LateStop
@@ -261,6 +261,8 @@ def _wait(
         control.look()  # with --stop-on-violation, this checks the new records of the journal
         if is_interrupted():  # a Ctrl-C that a caller has caught, unlike those in `pressed`
             control.stop(SIGNAL_REASON)
+        if is_cancelled():
+            control.stop("its result is not needed")
         if time_is_up() and not control.stopped and may_stop_late():
             control.stop("time is up")
         while handled_presses < len(pressed):

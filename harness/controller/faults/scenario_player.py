@@ -99,6 +99,10 @@ class ScenarioPlayer:
     lacks_rejoin_proof: Callable[[], bool] = lambda: False
     """Returns whether the system has yet to confirm that some node rejoined after an earlier fault.
     Until it does, checkers may be unable to judge the next failover."""
+    has_proved_violation: Callable[[], bool] = lambda: False
+    """Returns whether the history so far is known to be invalid, so that the load may end. It is
+    asked only after healing. If a fault were cut short at the violation, its replay might be too
+    short to repeat it."""
     checks: Mapping[type[Step], Check] = field(default_factory=dict)
     """The checks that are possible in this run, by the type of their step."""
     played: Played = field(default_factory=Played)
@@ -137,7 +141,7 @@ class ScenarioPlayer:
         """Play the scenarios in order, for as long as the system recovers from each.
 
         Once it stops serving, no more faults are injected: a restart, for example, might repair it
-        and hide the outage.
+        and hide the outage. A proved violation ends the load.
         """
         pacer = self.pacer
         may_inject = yield from self.await_service()
@@ -147,6 +151,9 @@ class ScenarioPlayer:
         for index, scenario in enumerate(self.scenarios):
             if may_inject and self._can_play(scenario):
                 may_inject = yield from self._play_and_recover(index, scenario)
+                if self.has_proved_violation():
+                    pacer.should_end_load = True
+                    break
 
         self._is_over = True
         has_played_any = bool(self.played.took_hold)
@@ -237,6 +244,8 @@ class ScenarioPlayer:
 
             if not can_go_on:
                 return (yield from self._end_early(scenario, index))
+            if isinstance(step, Heal) and self.has_proved_violation():
+                break
         return True
 
     def _end_early(self, scenario: Scenario, failed_index: int) -> Waiting[bool]:

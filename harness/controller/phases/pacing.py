@@ -14,7 +14,7 @@ and is None if the limit is strict.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -188,9 +188,26 @@ class Pacing:
             ask_leaders=run.timing.wrap_leader_query(ask_leaders) if primaries else lambda: (),
             has_exited_daemon=run.daemon_watch.has_exited if run.daemon_watch else lambda: False,
             lacks_rejoin_proof=self.watches.lacks_rejoin_proof,
+            has_proved_violation=self._make_violation_check(),
             checks=self._make_checks(pacer),
             played=played,
         )
+
+    def _make_violation_check(self) -> Callable[[], bool]:
+        """Return a function that tells whether the load may end because a violation is proved."""
+        run = self.run
+        if run.experiment.watch_for_violation is None:
+            return lambda: False
+        find_violation = run.experiment.watch_for_violation(run.directory.follow_journal())
+        explanation: str | None = None
+
+        def has_proved_violation() -> bool:
+            nonlocal explanation
+            if explanation is None and (explanation := find_violation()):
+                run.records.note("info", f"the load ends early: {explanation}")
+            return explanation is not None
+
+        return has_proved_violation
 
     def _make_checks(self, pacer: Pacer) -> Mapping[type[Step], Check]:
         """Return what scenarios can check during the load of this run."""

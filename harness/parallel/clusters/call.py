@@ -22,7 +22,11 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan, Progress, RunResult
 from splitbrain.parallel.clusters.process import LINE_BYTES, OWN
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.deadline import interrupting_runs_when, stopping_runs_when
+from splitbrain.runs.deadline import (
+    cancelling_runs_when,
+    interrupting_runs_when,
+    stopping_runs_when,
+)
 from splitbrain.runs.hosts.kept_hosts import KeptHosts
 from splitbrain.store.run_copy import RunCopy, keep_summary
 from splitbrain.util.setup_work import SETUP_WORK
@@ -97,6 +101,7 @@ class Call(NullMonitor):
         kept = {"hosts": _HOSTS} if self.keeps_hosts else {}
         with (
             stopping_runs_when(lambda: OWN.shared.stops),
+            cancelling_runs_when(lambda: OWN.shared.is_cancelled),
             interrupting_runs_when(lambda: OWN.shared.is_interrupted),
             _HOSTS.in_use(),
         ):

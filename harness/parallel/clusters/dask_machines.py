@@ -30,6 +30,7 @@ from splitbrain.parallel.calls.dask_executor import COUNT_S, LEAVE_S, connect_to
 from splitbrain.parallel.calls.job import ExecutorLostError
 from splitbrain.parallel.calls.origin import difference, installed
 from splitbrain.parallel.clusters.machine import Machine, Report
+from splitbrain.parallel.clusters.process import StopRequest
 from splitbrain.parallel.clusters.received_files import receive
 from splitbrain.plugins.tracebacks import error_text
 
@@ -102,16 +103,16 @@ class RemoteMachine:
         self._name = name
         self._lock = threading.Lock()
         self._calls: dict[int, bytes] = {}
-        self._stopped: Mapping[int, bool] = {}
+        self._stopped: Mapping[int, StopRequest] = {}
         self._report = Report()
         self._error: str | None = None
         self.thread = threading.Thread(target=self._talk, args=(opening,), daemon=True)
         self.thread.start()
 
-    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, StopRequest]) -> Report:
         """Hand over new calls and requests to stop, and return the worker's latest report.
 
-        calls: pickled runs, by number. stopped: for each run to stop, whether Ctrl-C is the reason.
+        calls: pickled runs, by number. stopped: for each run to stop, the reason.
         Raises: ExecutorLostError if the worker cannot be used, once all its outcomes are taken.
         """
         with self._lock:
@@ -190,7 +191,9 @@ def _keep_worker_alive(key: str) -> None:
         time.sleep(POLL_S)
 
 
-async def _exchange(key: str, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+async def _exchange(
+    key: str, calls: Mapping[int, bytes], stopped: Mapping[int, StopRequest]
+) -> Report:
     if key not in _leases:
         raise HarnessError(f"it heard nothing of this command for {LEASE_S:g} s")
     _leases[key].ends_s = time.monotonic() + LEASE_S

@@ -22,7 +22,7 @@ from splitbrain.parallel.calls.job import Job
 from splitbrain.parallel.calls.local_executor import LEAVING_S, LocalExecutor
 from splitbrain.parallel.clusters.capacity import Capacity
 from splitbrain.parallel.clusters.fork_server import choose_start_method
-from splitbrain.parallel.clusters.process import Shared, working
+from splitbrain.parallel.clusters.process import Shared, StopRequest, working
 from splitbrain.util.linux import free_shared_memory
 from splitbrain.util.machine_load import free_memory, sample
 
@@ -67,12 +67,12 @@ class Machine:
         self._idle: list[_Process] = []
         self._busy: dict[int, _Process] = {}
 
-    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, bool]) -> Report:
+    def exchange(self, calls: Mapping[int, bytes], stopped: Mapping[int, StopRequest]) -> Report:
         """Start new runs, ask some running ones to stop, and return a report without waiting.
 
         calls: the serialised call that performs each new run, by its number.
 
-        stopped: the numbers of the calls to stop, each with whether Ctrl-C is the reason.
+        stopped: the numbers of the calls to stop, each with the reason.
         """
         # Start new processes in the machine's own network, not in a private namespace. They return
         # to the network in which they started when they have to download packages.
@@ -91,17 +91,20 @@ class Machine:
         process = self._idle.pop() if self._idle else self._create_process()
         self._busy[number] = process
         process.shared.stops = False
+        process.shared.is_cancelled = False
         process.shared.is_interrupted = False
         process.shared.line = b"starting"
         process.shared.setup_work = b""
         process.executor.take(Job((), call))
 
-    def _poll_busy(self, stopped: Mapping[int, bool]) -> dict[int, bytes | None]:
+    def _poll_busy(self, stopped: Mapping[int, StopRequest]) -> dict[int, bytes | None]:
         """Pass on the requests to stop, and return the outcomes of the calls that have ended."""
         ended = {}
         for number, process in list(self._busy.items()):
+            request = stopped.get(number, StopRequest())
             process.shared.stops = number in stopped
-            process.shared.is_interrupted = stopped.get(number, False)
+            process.shared.is_cancelled = request.is_cancelled
+            process.shared.is_interrupted = request.is_interrupted
             for job in process.executor.done(0):
                 ended[number] = job.outcome
                 self._idle.append(self._busy.pop(number))

@@ -25,9 +25,10 @@ from splitbrain.parallel.calls.job import ExecutorLostError, Job, WorkerDiedErro
 from splitbrain.parallel.calls.local_executor import TRIES
 from splitbrain.parallel.clusters.call import Call, NoHostsError
 from splitbrain.parallel.clusters.machine import Machine, Report
+from splitbrain.parallel.clusters.process import StopRequest
 from splitbrain.parallel.clusters.sent_files import archive_of
 from splitbrain.runs.batch import PendingRun, starting_batches_with
-from splitbrain.runs.deadline import is_interrupted, time_is_up
+from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
 from splitbrain.runs.hosts.kept_hosts import release_hosts
 from splitbrain.store.run_directory import load_run
 from splitbrain.util.setup_work import SETUP_WORK
@@ -225,10 +226,8 @@ class Pool:
             member.runs[number] = run
             calls[number] = pack_call(run.call.perform, ())
 
-        # For each run to stop, the machine is told whether Ctrl-C is the reason.
-        stopped = {
-            number: is_interrupted() for number, run in member.runs.items() if run.is_stopped
-        }
+        request = StopRequest(is_cancelled=is_cancelled(), is_interrupted=is_interrupted())
+        stopped = {number: request for number, run in member.runs.items() if run.is_stopped}
         member.report = member.machine.exchange(calls, stopped)
         for number, packed_outcome in member.report.ended.items():
             member.finish_run(number, packed_outcome)

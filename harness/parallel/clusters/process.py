@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.parallel.clusters.received_files import show_files
@@ -20,16 +21,24 @@ from splitbrain.util.process_tuning import tune_process
 LINE_BYTES = 400
 
 
+class StopRequest(NamedTuple):
+    """Why a run is to stop; see `runs/deadline.py`. If neither field is set, the time is up."""
+
+    is_cancelled: bool = False
+    is_interrupted: bool = False
+
+
 class Shared(ctypes.Structure):
     """Shared memory: the parent asks the run to stop, and the run says how far it is.
 
-    The parent writes `stops`, and `is_interrupted` if the reason is Ctrl-C. The run writes
-    `had_load` once it has reached its main phase, its progress in `line`, and in `setup_work` any
-    slow preparation that it is busy with.
+    The parent writes `stops`, and the fields of its `StopRequest`. The run writes `had_load` once
+    it has reached its main phase, its progress in `line`, and in `setup_work` any slow preparation
+    that it is busy with.
     """
 
     _fields_ = (
         ("stops", ctypes.c_bool),
+        ("is_cancelled", ctypes.c_bool),
         ("is_interrupted", ctypes.c_bool),
         ("had_load", ctypes.c_bool),
         ("line", ctypes.c_char * LINE_BYTES),
