@@ -143,7 +143,9 @@ def test_all_outputs_about_a_finding_agree_with_the_journal(tmp_path, monkeypatc
             assert flat(line) in report, name
         assert f"{finding.name}: in 1 of {len(runs)} run" in report or name == "folder"
         assert "no elements found (" in report, name
-    assert flat(finding.explanation) in flat(terminal)
+    # The terminal has a shorter sentence in place of the checker's explanation.
+    lost_element = re.search(r"misses (\d+),", finding.explanation)[1]
+    assert f"after the add of {lost_element} had been acknowledged" in flat(terminal)
     assert "n1 lost power" in terminal
     assert "not for production" not in terminal  # its banner
     assert 'class="bars"' in page.read_text()
