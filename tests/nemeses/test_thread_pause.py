@@ -273,8 +273,11 @@ def test_the_tracer_goes_on_while_a_caller_is_silent(tmp_path):
 @pytest.mark.slow
 @pytest.mark.embedded
 def test_healing_kills_a_tracer_that_does_not_answer(tmp_path):
+    # No thread may reach a breakpoint while the tracer is stopped: it would die of the SIGTRAP.
+    sites = [REPORT, "never_called"]
     with counter(tmp_path) as cluster:
-        with under(cluster, "thread-pause"):
+        with under(cluster, "thread-pause", at=sites, least_ms=60_000, most_ms=60_000):
+            assert output(cluster, HAS_ITS_CODE) == "False"
             output(cluster, f"kill -STOP {TRACER}")
         assert is_untouched(cluster)
         await_work(cluster)
