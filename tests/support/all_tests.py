@@ -73,6 +73,8 @@ ROWS = (
 )
 """The parts of one row run side by side."""
 PARTS = (SET_UP, *(part for row in ROWS for part in row))
+CASE_LIMIT_S = 1800
+"""Three times pytest's usual limit: beside four other parts, a case gets a fifth of a core."""
 OUTCOMES = ("passed", "failed", "skipped", "not run")
 
 
@@ -109,6 +111,7 @@ def run_parts(results: Results, chosen: Collection[str], stop_at: float) -> None
     last_runs, interrupted = results.last_runs(), threading.Event()
     signal.signal(signal.SIGINT, lambda *_: interrupted.set())
     options = f"PYTEST_ARGS=--results={results.folder} --stop-at={stop_at}"
+    options += f" --override-ini=timeout={CASE_LIMIT_S}"
     options += "".join(f" --earlier-results={commit}" for commit in results.earlier)
 
     def run(part: str) -> None:
