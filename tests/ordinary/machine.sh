@@ -58,10 +58,12 @@ make_base() {
 
 # It reaches packages in the way that the real machine does.
 share_settings() {
-    for file in /etc/resolv.conf /etc/hosts /etc/pip.conf /etc/ssl/certs/ca-certificates.crt \
-        /usr/local/share/ca-certificates/*.crt; do
+    for file in /etc/resolv.conf /etc/hosts /etc/pip.conf /usr/local/share/ca-certificates/*.crt; do
         [ ! -f "$file" ] || cp -L "$file" "$root$file"
     done
+    # Java ignores the bundle. Its own store is made from the links that this command creates.
+    chroot "$root" update-ca-certificates >/dev/null
+    cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
     apt-config dump | grep -i '^Acquire::https\?::Proxy' >"$root/etc/apt/apt.conf.d/proxy" || true
     {
         env | grep -i '^\(https\?_proxy\|no_proxy\|pip_index_url\|goproxy\|pytest_addopts\)=' || true
