@@ -16,6 +16,8 @@ from splitbrain.releases.build_tool import run_tool
 _VERSION = re.compile(r"<version>([^<]+)</version>")
 _OPTIONS = ("--batch-mode", "--quiet", "--strict-checksums", "--update-snapshots")
 """By default Maven accepts damaged files, and for a day repeats old lists and failures."""
+_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin"
+"""With the short name `dependency`, Maven reports any failed download as an unknown name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,7 @@ class MavenProject:
         metadata_folder = self._repository() / self.group.replace(".", "/") / self.program
         failure = None
         try:
-            self._maven("dependency:resolve", release="[999999999,)")
+            self._maven(f"{_PLUGIN}:resolve", release="[999999999,)")
         except SetupError as error:
             failure = error
         lists = [
@@ -56,7 +58,7 @@ class MavenProject:
         folder = str(target / "lib")
         scope = "runtime"
         self._maven(
-            "dependency:copy-dependencies",
+            f"{_PLUGIN}:copy-dependencies",
             release=version,
             includeScope=scope,
             outputDirectory=folder,

@@ -6,6 +6,7 @@ import hashlib
 import io
 import json
 import shutil
+import socket
 import tarfile
 import zipfile
 from pathlib import Path
@@ -108,6 +109,23 @@ def test_maven_checks_files_and_renews_its_list(tmp_path: Path, monkeypatch: pyt
 
     monkeypatch.setattr(maven, "run_tool", listing)
     assert maven.MavenProject("my", "db", "kafka.xml").versions() == ["1", "2"]
+
+
+@pytest.mark.thorough
+@pytest.mark.linux
+@pytest.mark.skipif(shutil.which("mvn") is None, reason="Maven is not installed")
+def test_maven_says_why_it_cannot_reach_its_repository(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("MAVEN_OPTS", f"-Duser.home={tmp_path}")
+    (tmp_path / ".m2").mkdir()
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed_port.getsockname()[1]}"
+        mirror = f"<mirror><id>down</id><mirrorOf>*</mirrorOf><url>{url}</url></mirror>"
+        settings = f"<settings><mirrors>{mirror}</mirrors></settings>"
+        (tmp_path / ".m2/settings.xml").write_text(settings)
+        with pytest.raises(SetupError, match="Connection refused"):
+            maven.MavenProject("my", "db", "kafka.xml").versions()
 
 
 @pytest.mark.parametrize(
