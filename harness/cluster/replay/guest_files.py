@@ -199,7 +199,8 @@ def _files_of_packages(packages: Sequence[str]) -> Iterator[Path]:
         yield Path("/", top)  # links into /usr
     for name in files_of(packages):
         # Files in /etc may hold secrets, so `public_settings` chooses among them below.
-        is_etc_file = name.startswith("/etc/") and not Path(name).is_dir()
+        # Unlike `Path.is_dir`, `isdir` does not fail in a folder that this user cannot enter.
+        is_etc_file = name.startswith("/etc/") and not os.path.isdir(name)  # noqa: PTH112
         if not _LEFT_OUT.match(name) and not is_etc_file:
             yield Path(name)
     yield from public_settings(filter(_is_public, tree(Path("/etc"))))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import shutil
 import signal
 import stat
@@ -171,3 +172,20 @@ def test_too_many_files_are_refused_before_they_are_copied(
     with pytest.raises(SetupError, match=r"takes 1500; use --cluster embedded, or --home"):
         guest_files.write_guest_files(Archive(output), (), [str(tmp_path)], tmp_path)
     assert not output.getvalue()
+
+
+def test_settings_in_a_folder_that_the_user_cannot_enter_are_left_out(monkeypatch):
+    """Debian gives /etc/redis to the user redis alone."""
+    hidden, real_stat = "/etc/hidden/server.conf", os.stat
+
+    def refusing_stat(path, **options):
+        if str(path) == hidden:
+            raise PermissionError(13, "Permission denied", hidden)
+        return real_stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", refusing_stat)
+    monkeypatch.setattr(guest_files, "files_of", lambda _: ["/etc/", hidden, "/usr/bin/server"])
+    monkeypatch.setattr(guest_files, "public_settings", lambda _: ())
+    files = {*map(str, guest_files._files_of_packages(["server"]))}
+    assert {"/etc", "/usr/bin/server"} <= files
+    assert hidden not in files
