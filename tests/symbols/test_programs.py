@@ -19,6 +19,8 @@ from splitbrain.symbols.line_program import sequences
 from splitbrain.symbols.native_functions import plain_name
 from splitbrain.symbols.program import LIMIT_BYTES, RemoteFile, cached_program, read_program
 
+NEEDS_CXX = pytest.mark.skipif(shutil.which("c++") is None, reason="needs a C++ compiler")
+
 pytestmark = pytest.mark.linux
 
 
@@ -62,6 +64,7 @@ def test_line_tables_have_the_rows_that_pyelftools_decodes(tmp_path, flags):
     assert [*sequences(table), []] == expected
 
 
+@NEEDS_CXX
 @pytest.mark.parametrize("linked", ["other", "_ZN4core9panicking5panic17h0123456789abcdefE"])
 def test_a_class_with_a_method_main_is_no_crate_even_beside_code_in_rust(tmp_path, linked):
     (tmp_path / "own.cc").write_text(
@@ -95,6 +98,7 @@ def test_a_function_that_the_linker_dropped_has_no_place_in_other_code(tmp_path)
     assert lines == {line_of("int main", source)}
 
 
+@NEEDS_CXX
 def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_path):
     """The linker points the lines of both to it, though their instructions may differ."""
     bodies = {"kept": ["movl $1, %eax"], "dropped": ["nop"] * 5}  # five bytes each
@@ -109,6 +113,7 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
 
 
 @pytest.mark.thorough
+@NEEDS_CXX
 def test_a_closure_in_a_function_of_the_library_is_named_after_its_author(tmp_path):
     lines = ["#include <thread>", "volatile int sink;", "int main() {", "std::thread([] {"]
     (tmp_path / "own.cc").write_text("\n".join([*lines, "sink = 1;", "}).join();", "}"]))
