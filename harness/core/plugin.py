@@ -138,8 +138,20 @@ class Plugin:
             super().__init_subclass__(**arguments)
 
         base = find_base_class(cls)
+        if cls is base:
+            _allow_as_parent_of_protocols(base)
         _register_methods(base)
         _prefer_mixins(cls, base)
+
+
+def _allow_as_parent_of_protocols(base: type) -> None:
+    """Add a base class to the classes that a `Protocol` may extend although they are no protocols.
+
+    From Python 3.12 on, the metaclass of `Protocol` rejects other parents before any hook of ours
+    runs. Its list of exceptions is private; without that list, only such older code fails.
+    """
+    names_by_module = getattr(typing, "_PROTO_ALLOWLIST", {})
+    names_by_module[base.__module__] = [*names_by_module.get(base.__module__, ()), base.__name__]
 
 
 def _get_public_members(base: type) -> dict[str, object]:
