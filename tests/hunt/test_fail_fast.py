@@ -5,17 +5,21 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.checkers.registers.linearizable import Linearizable
+from splitbrain.cli.hunt import _create_runner
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.scenario import AwaitFault, Heal, Inject, Scenario, Sleep, Step
-from splitbrain.core.verdict import Checker, Status
+from splitbrain.core.verdict import Checker, Failure, Status
+from splitbrain.findings.incidents import Incident
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.hunt import Hunt
 from splitbrain.hunt.runner import PoolRunner
@@ -88,6 +92,7 @@ def test_only_built_in_workloads_of_linearizable_registers_are_watched():
     assert not is_watched(built_in, Linearizable("mutex"))
     assert not is_watched(built_in, Stats())
     assert not is_watched(replace(built_in, has_users_workload=True), Linearizable())
+    assert not is_watched(replace(built_in, cluster=Mock(is_attached=True)), Linearizable())
 
 
 def make_hunt(plan: Plan, store: Path, **settings: object) -> Hunt:
@@ -103,6 +108,32 @@ def test_a_violation_that_may_be_accepted_ends_no_load(tmp_path):
     assert make_hunt(plan, tmp_path, fail_fast=True).ends_at_violation
     assert not make_hunt(plan, tmp_path).ends_at_violation
     assert not make_hunt(plan, tmp_path, fail_fast=True, accepted=accepted).ends_at_violation
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("fail_fast", [True, False])
+def test_the_flag_reaches_the_runs_of_a_pool(tmp_path, fail_fast):
+    plan = make_plan(PlanOptions(cluster="embedded", system="raft", workload="register"))
+    hunt = make_hunt(plan, tmp_path, fail_fast=fail_fast)
+    call = _create_runner(hunt, [plan], workers=1, dask=None).make_call(plan)
+    prepare_run = call.act.keywords["prepare_run"]
+    is_watched = prepare_run(plan).experiment.watch_for_violation is not None
+    assert is_watched == fail_fast
+
+
+@pytest.mark.parametrize("fail_fast", [True, False])
+def test_the_other_runs_are_stopped_before_the_finding_is_stored(tmp_path, monkeypatch, fail_fast):
+    plan = Plan(system="raft", workload="register", cluster="sim")
+    stale = Failure("linearizable", "stale-read")
+    incident = Incident(symptoms=(Symptom(*stale),))
+    result = TrialResult(plan=plan, status=Status.INVALID, failures=(stale,), incidents=(incident,))
+    steps = []
+    monkeypatch.setattr(Hunt, "_report", lambda *_: steps.append("store"))
+    runner = Mock(stop_runs=lambda: steps.append("stop"))
+
+    make_hunt(plan, tmp_path, fail_fast=fail_fast).handle(result, runner)
+
+    assert steps == (["stop", "store"] if fail_fast else ["store"])
 
 
 class DecidedDuringFault(Hunt):
