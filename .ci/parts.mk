@@ -22,9 +22,14 @@ ONE_NODE := $(DATABASES)/test_data_types.py tests/system_under_test/protocols
 ci-databases: install
 	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
 
-# The mechanisms of faults, on embedded hosts and those of an inventory; pages in a browser.
+# The mechanisms of faults, on embedded hosts and those of an inventory.
 ci-hosts: install
-	$(BRIEFLY_ON_HOSTS) $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS) $(ONE_NODE))
+	$(ON_HOSTS) -m 'embedded and not slow and not wheel' \
+	    $(ALL_HOSTS) $(addprefix --ignore ,$(QUICK_HOSTS) $(ONE_NODE))
+
+# Pages in a browser. They need no hosts, so they can run beside ci-hosts.
+ci-browser: install
+	$(ON_HOSTS) -m 'browser and not embedded and not slow and not wheel' tests
 
 ci-runs: install
 	$(BRIEFLY_ON_HOSTS) --after-quick $(QUICK_HOSTS)
