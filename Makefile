@@ -10,6 +10,7 @@
 ## make check         format, lint, types, import contracts, and the quick tests without hosts
 ## make test          make check without types, and the quick tests on embedded hosts: 4 minutes
 ## make test-all      every test; takes hours, and resumes where it stopped: MINUTES=60 (root)
+## make compare-verdicts  the verdicts that your changes alter: BASE=HEAD ONLY=runs,logs RUNS=20
 ##
 ## make gate          finds every planted bug, and nothing in correct systems: docs/development/gate.md
 ## make findings      reproduces known findings on real databases: docs/findings.md
@@ -59,6 +60,13 @@ MINUTES :=
 PARTS :=
 FILES :=
 HOSTS :=
+BASE :=
+NEW :=
+INDEXES :=
+RUNS :=
+LOGS :=
+VERDICTS_ONLY :=
+FRESH :=
 ifeq ($(origin TIER),command line)
 $(error there are no tiers any more: choose tests with ONLY=WORD, or a part of `.ci/run --list`)
 endif
@@ -168,6 +176,14 @@ blind-ci:
 
 verdicts: install
 	$(AS_ROOT) $(BIN)/python benchmarks/default_runs.py $(ONLY)
+
+# CONTRIBUTING.md describes the variables.
+.PHONY: compare-verdicts
+compare-verdicts: install
+	@PYTHONPATH=tools $(BIN)/python -P -m compare_verdicts $(INDEXES) --only '$(ONLY)' \
+	    $(if $(BASE),--base '$(BASE)') $(if $(NEW),--new '$(NEW)') \
+	    $(if $(RUNS),--runs $(RUNS)) $(if $(LOGS),--logs $(LOGS)) \
+	    $(if $(VERDICTS_ONLY),--verdicts-only) $(if $(FRESH),--fresh)
 
 vagrant-demo: install
 	@$(BIN)/splitbrain doctor --fix --cluster vagrant

@@ -18,6 +18,7 @@ SOURCES = {
     "workloads": "splitbrain.workloads",
 }
 DATA = {"vagrant": "splitbrain.vagrant_files"}
+NOT_SHIPPED = {"tools/compare_verdicts"}  # it needs the checkout and its tests
 CHECKER_OF_A_USER = '''
 from splitbrain import Anomaly
 from splitbrain.core.evidence import Need
@@ -50,7 +51,7 @@ def test_every_folder_with_modules_is_a_package_that_is_shipped(repository: Path
     shipped = set(project["tool"]["setuptools"]["package-dir"].values())
     packages = [*repository.glob("*/__init__.py"), *repository.glob("tools/*/__init__.py")]
     found = {init.parent.relative_to(repository).as_posix() for init in packages}
-    assert found == shipped - set(DATA) == set(SOURCES)
+    assert found - NOT_SHIPPED == shipped - set(DATA) == set(SOURCES)
 
 
 def test_constraints_contain_only_versions(repository: Path) -> None:
