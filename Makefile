@@ -216,7 +216,7 @@ lint-scripts:
 	.ci/lint
 
 types: install
-	$(BIN)/mypy -p splitbrain
+	MYPYPATH=tools $(BIN)/mypy -p splitbrain -p compare_verdicts
 
 # The make of macOS, 3.81, cannot keep the output of targets apart.
 SIDE_BY_SIDE := $(MAKE) --no-print-directory --keep-going -j3 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target)

@@ -5,6 +5,8 @@ keeps its name however many are asked for. A definition has a method `run()` or 
 be picklable, and its `repr` must show all of it, as that of a dataclass does.
 """
 
+# mypy: disable-error-code="import-not-found"
+# The modules of the tests have no types.
 from __future__ import annotations
 
 import zlib

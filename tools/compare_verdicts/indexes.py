@@ -66,13 +66,13 @@ def parse_verdicts(text: str) -> frozenset[str]:
 
 def run_command(command: str, folder: Path) -> Judgement:
     """Run the command of a row. The worker's environment decides which commit it uses."""
-    with tempfile.TemporaryDirectory() as store, tempfile.TemporaryFile() as output_file:
+    with tempfile.TemporaryDirectory() as store, tempfile.TemporaryFile() as error_file:
         process = subprocess.Popen(
             ["bash", "-c", command.replace(NEW_FOLDER, store)],
             cwd=folder,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
-            stderr=output_file,
+            stderr=error_file,
             process_group=0,
         )
         try:
@@ -80,8 +80,8 @@ def run_command(command: str, folder: Path) -> Judgement:
         finally:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
-        output_file.seek(0)
-        errors = output_file.read().decode(errors="replace").strip()
+        error_file.seek(0)
+        errors = error_file.read().decode(errors="replace").strip()
         results = sorted(Path(store).rglob("result.json"))
         runs = [summarize(json.loads(result.read_text())) for result in results]
 
@@ -95,7 +95,7 @@ def run_command(command: str, folder: Path) -> Judgement:
         verdict=VERDICTS[exit_code],
         anomalies=tuple(sorted({anomaly for run in runs for anomaly in run.anomalies})),
         rules=tuple(sorted({rule for run in runs for rule in run.rules})),
-        explanation=explanations[0] if explanations else last_error if exit_code else "",
+        explanation=[*explanations, last_error][0] if exit_code else "",
     )
 
 

@@ -25,8 +25,8 @@ class Judgement(msgspec.Struct, frozen=True):
 
 def summarize(result: Mapping[str, Any]) -> Judgement:
     """Return the judgement of a result that has the form of a stored run's result.json."""
-    if result.get("failure"):
-        return Judgement(CRASHED, explanation=result["failure"])
+    if result.get("failure") or result.get("interrupted"):
+        return Judgement(CRASHED, explanation=result.get("failure") or "it was interrupted")
 
     anomaly_counts: Counter[str] = Counter()
     rules = {record["rule"] for record in result.get("rules", ())}

@@ -4,6 +4,8 @@ Its heuristics decide which lines are one crash, and which crash led to an exit.
 the order of reports and the distances between them, so the snippets are few and the orders many.
 """
 
+# mypy: disable-error-code="import-not-found"
+# The modules of the tests have no types.
 from __future__ import annotations
 
 import random

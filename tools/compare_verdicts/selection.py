@@ -17,6 +17,12 @@ TOOL = Path(__file__).resolve().parent
 TESTS = TOOL.parent.parent / "tests"
 IMPORT_FOLDERS = (TOOL.parent, TESTS, TESTS / "support")
 """Where this tool and the definitions of its cases are imported from, for both commits."""
+COMMON_FILES = (
+    TOOL / "judgement.py",
+    TESTS / "support" / "timed_runs.py",
+    TESTS.parent / "constraints.txt",
+)
+"""If one of these changes, all runs and logs are judged again."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,9 +58,7 @@ class Selection:
         from compare_verdicts.runs import judge_run  # noqa: PLC0415
 
         files = [getattr(module, "__file__", None) for module in list(sys.modules.values())]
-        test_files = [
-            Path(file) for file in files if file and Path(file).is_relative_to(TESTS / "recovery")
-        ]
+        test_files = [Path(file) for file in files if file and Path(file).is_relative_to(TESTS)]
         files_hash = _hash_files(TOOL / "runs.py", *test_files)
         for group, generate in GENERATORS.items():
             for number in self._choose_numbers("runs", group, self.runs_per_generator):
@@ -72,7 +76,7 @@ class Selection:
             return
         from compare_verdicts.random_logs import draw_log  # noqa: PLC0415
 
-        files_hash = _hash_files(TOOL / "random_logs.py", TESTS / "support" / "timed_runs.py")
+        files_hash = _hash_files(TOOL / "random_logs.py")
         for number in numbers:
             log = draw_log(number)
             yield Case(
@@ -93,5 +97,5 @@ class Selection:
 
 
 def _hash_files(*files: Path) -> str:
-    contents = (file.read_bytes() for file in (TOOL / "judgement.py", *sorted(files)))
+    contents = (file.read_bytes() for file in sorted({*COMMON_FILES, *files}))
     return hashlib.sha256(b"\0".join(contents)).hexdigest()

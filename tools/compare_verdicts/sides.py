@@ -48,13 +48,13 @@ class Side:
     def label(self) -> str:
         return self.commit or "the working tree"
 
-    def make_environment(self, *import_folders: Path) -> dict[str, str]:
+    def make_environment(self) -> dict[str, str]:
         """Return the environment in which programs and their children use this side's sources."""
         command_folders = (self.folder / "bin", Path(sys.executable).parent, *os.get_exec_path())
         return {
             **os.environ,
             "PATH": os.pathsep.join(map(str, command_folders)),
-            "PYTHONPATH": os.pathsep.join(map(str, (self.folder, *import_folders))),
+            "PYTHONPATH": str(self.folder),
             "OPENBLAS_NUM_THREADS": "1",
         }
 

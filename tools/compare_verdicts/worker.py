@@ -10,6 +10,7 @@ import gc
 import os
 import pickle
 import select
+import signal
 import subprocess
 import sys
 import traceback
@@ -24,25 +25,32 @@ from compare_verdicts.judgement import CRASHED, Judgement
 from compare_verdicts.sides import Side
 
 TIME_LIMIT_S = 300
+STOP_LIMIT_S = 5
 
 
 class Worker:
     """The parent's end. The process starts with the first case."""
 
     def __init__(self, side: Side, import_folders: Sequence[Path]) -> None:
-        self._side = side
+        # These folders stay out of the environment, where they could hide a module of an index.
+        code = (
+            f"import sys; sys.path += {[*map(str, import_folders)]}\n"
+            "sys.dont_write_bytecode = False\n"
+            f"from {__name__} import serve; serve({str(side.folder)!r})"
+        )
+        self._command = (sys.executable, "-P", "-c", code)
         # A fixed order of sets keeps chance out of the comparison.
-        self._environment = {**side.make_environment(*import_folders), "PYTHONHASHSEED": "0"}
-        self._environment.pop("PYTHONDONTWRITEBYTECODE", None)
+        self._environment = {**side.make_environment(), "PYTHONHASHSEED": "0"}
         self._process: subprocess.Popen[bytes] | None = None
 
     def call(self, judge: Callable[[], Judgement]) -> Judgement:
         if self._process is None:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__, str(self._side.folder)],
+                self._command,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 env=self._environment,
+                process_group=0,  # only `stop` interrupts it, so that it can clean up
             )
         process = self._process
         assert process.stdin
@@ -62,17 +70,23 @@ class Worker:
 
     def stop(self) -> None:
         process, self._process = self._process, None
-        if process is not None:
+        if process is None:
+            return
+        process.send_signal(signal.SIGINT)
+        try:
+            process.communicate(timeout=STOP_LIMIT_S)
+        except subprocess.TimeoutExpired:
             process.kill()
-            process.communicate()
+            process.wait()
 
 
-def serve(side_folder: Path) -> None:
+def serve(side_folder: str) -> None:
     """Answer requests until the input ends."""
     package = find_spec("splitbrain")
     if not (package and package.origin and Path(package.origin).is_relative_to(side_folder)):
         sys.exit(f"splitbrain is not imported from {side_folder}, but by {package}")
 
+    del os.environ["PYTHONHASHSEED"]  # the commands of an index run as they do for users
     gc.set_threshold(50_000)  # as the command does for itself
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # what a case prints is no answer
@@ -92,7 +106,3 @@ def _call_pickled(pickled: bytes) -> Judgement:
         return Judgement(
             CRASHED, explanation=f"{error!r} at {Path(frame.filename).name}:{frame.lineno}"
         )
-
-
-if __name__ == "__main__":
-    serve(Path(sys.argv[1]))
