@@ -114,6 +114,18 @@ def test_a_line_that_reports_the_end_of_a_crash_once_more_is_no_new_crash(betwee
     assert (len(verdict.anomalies), crash_lines(verdict)[0]) == (crashes, 31)
 
 
+@pytest.mark.parametrize("report", [[PANIC], JAVA], ids=["rust", "java"])
+def test_an_abort_makes_the_trace_before_it_a_crash_without_an_exit_mark(report):
+    assert judged(*report).valid
+    verdict = judged(*report, "Aborted (core dumped)")
+    assert (crash_lines(verdict), verdict.warnings) == ([1], ())
+
+
+def test_a_go_panic_that_repeats_a_fatal_message_is_the_same_crash_without_an_exit():
+    verdict = judged("FATAL no term", "panic: no term", *GO_STACK, alarming=["^FATAL"])
+    assert crash_lines(verdict) == [2]
+
+
 def test_reports_of_two_processes_are_two_crashes():
     assert crash_lines(judged("panic: x", mark(2), "Aborted (core dumped)")) == [1, 3]
 
