@@ -10,7 +10,7 @@ from timed_runs import fault, ns, op, timed_run
 from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.core.journal import Phase
 from splitbrain.core.rules import Rule
-from splitbrain.core.verdict import Anomaly, invalid
+from splitbrain.core.verdict import Anomaly, Timing, invalid
 from splitbrain.verdicts.overload import withdraw_overload_anomalies
 
 
@@ -120,3 +120,12 @@ def test_overload_before_a_comparison_in_the_load_excuses_a_stuck_replica(begin_
     evidence = replace(evidence, facts={**evidence.facts, "compared_in_load_ns": ns(30)})
     assert (not left(evidence, "stuck-replica")) == is_excused
     assert left(evidence, "diverged-replicas")
+
+
+@pytest.mark.parametrize(
+    ("begin_s", "status"), [(15, "invalid"), (19, "unknown"), (29, "unknown"), (31, "invalid")]
+)
+def test_only_overload_during_its_measurements_excuses_a_missed_objective(begin_s, status):
+    timing = Timing(start_ns=ns(20), end_ns=ns(30))
+    verdict = invalid([Anomaly(name="high-latency", explanation="", timing=timing)])
+    assert withdraw_overload_anomalies(verdict, overloaded(begin_s, begin_s + 3)).status == status
