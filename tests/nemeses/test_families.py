@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import json
 import threading
+from contextlib import suppress
 from unittest.mock import Mock
 
 import pytest
 
 from splitbrain import catalog
 from splitbrain.core.builds import Build
-from splitbrain.core.errors import HarnessError, NotInjectedYetError, RemoteError, UsageError
+from splitbrain.core.errors import (
+    HarnessError,
+    NotInjectedYetError,
+    RemoteError,
+    StillInjectingError,
+    UsageError,
+)
 from splitbrain.core.facets import (
     HANG_MS,
     DiskFault,
@@ -44,6 +51,7 @@ from splitbrain.nemeses.partition import SHAPES, Partition
 from splitbrain.nemeses.process import Kill, Pause, Restart, Stop
 from splitbrain.nemeses.stress import Stress
 from splitbrain.nemeses.upgrade import Upgrade
+from splitbrain.util.polling import tries
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 
@@ -748,6 +756,27 @@ def test_nodes_are_upgraded_one_after_the_other_and_stay_so():
     assert injection.proof["stays"] is True
     nemesis.heal(where, injection)
     assert len(upgraded) == len(NODES)
+
+
+def test_an_upgrade_awaits_the_rejoin_of_each_node_before_the_next():
+    events = []
+
+    def all_rejoined():
+        is_starting = bool(events) and events[-1] in NODES
+        events.append("starting" if is_starting else "joined")
+        return not is_starting
+
+    where = a_testbed(
+        upgrade=lambda layer, node, *_: events.append(node), all_rejoined=all_rejoined
+    )
+    nemesis = Upgrade()
+    nemesis.builds = Mock(complete=lambda build: build)
+    resolved = nemesis.resolve(fault("upgrade", ["n1", "n2"], release="2"), view())
+    for _ in tries(60):
+        with suppress(StillInjectingError):
+            nemesis.inject(where, resolved)
+            break
+    assert events == ["joined", "n1", "starting", "joined", "n2", "starting", "joined"]
 
 
 def test_drawn_upgrades_hit_each_node_once():
