@@ -32,16 +32,21 @@ logger = logging.getLogger(__name__)
 def prepare_checks(
     checkers: Sequence[Checker], evidence: Evidence, crashes: list[BaseException] | None = None
 ) -> Iterator[tuple[str, Callable[[], Verdict]]]:
-    """Yield each checker's name and a function that runs it.
+    """Yield the name of each checker's verdict, and a function that runs the checker."""
+    for name, checker in name_verdicts(checkers).items():
+        yield name, partial(run_checker, checker, evidence, crashes)
 
-    A name that occurs again gets a number, as in "set#2".
-    """
+
+def name_verdicts(checkers: Sequence[Checker]) -> Mapping[str, Checker]:
+    """Return checkers by the name of their verdict. A repeated name gets a number: "set#2"."""
+    by_verdict_name = {}
     seen: dict[str, int] = {}
     for checker in checkers:
         name = str(checker.name)
         seen[name] = seen.get(name, 0) + 1
         unique = name if seen[name] == 1 else f"{name}#{seen[name]}"
-        yield unique, partial(run_checker, checker, evidence, crashes)
+        by_verdict_name[unique] = checker
+    return by_verdict_name
 
 
 def run_checker(

@@ -1,7 +1,8 @@
 """Looks up systems, workloads, nemeses, checkers and clusters by name, and creates them.
 
-Built-ins come first, then installed plug-ins; `package.module:Attribute` and
-`path/to/file.py:Attribute` are imported. Built-ins are imported only when they are used.
+Installed plug-ins come first, then built-ins; `package.module:Attribute` and
+`path/to/file.py:Attribute` are imported. Built-ins are imported only when they are used. A built-in
+checker keeps its name, since runs need it beside the user's: see `resolve_checker`.
 
 A role is a kind of plug-in here, such as "system" or "checker". That is unrelated to
 `System.roles`, which are groups of nodes. `_find` turns a name into a class, function or instance,
@@ -33,6 +34,7 @@ from splitbrain.catalog.builtins import (
     WORKLOADS,
 )
 from splitbrain.catalog.plugins import (
+    find_installed,
     installed_names,
     load_installed,
     load_reference,
@@ -201,7 +203,7 @@ def nemesis(name: str) -> Nemesis:
     if looks_like_file(name):
         # Turn "file.py" into "file.py:Class", since the fault's kind is named after the class.
         name = _reference_into("nemesis", name)
-    if name in PACKAGES:
+    if _is_group(name):
         message = f"{name!r} is a group of nemeses, not a single one: {', '.join(PACKAGES[name])}"
         raise UsageError(message)
     from splitbrain.nemeses.adapter import NemesisAdapter  # noqa: PLC0415
@@ -223,7 +225,7 @@ def expanded(requested: Iterable[str]) -> tuple[tuple[str, ...], frozenset[str]]
         name, _ = split_aim(word)  # drops the "@worker" of "kill@worker"
         # Stored runs may use an old name, such as "damage" for "corruption".
         name = FORMER_KINDS.get(name, name)
-        if name in PACKAGES:
+        if _is_group(name):
             all_nemeses += PACKAGES[name]
         elif name.endswith("?"):
             all_nemeses.append(name.removesuffix("?"))
@@ -231,6 +233,18 @@ def expanded(requested: Iterable[str]) -> tuple[tuple[str, ...], frozenset[str]]
             all_nemeses.append(name)
             required.add(name)
     return tuple(dict.fromkeys(all_nemeses)), frozenset(all_nemeses) - required
+
+
+def _is_group(name: str) -> bool:
+    return name in PACKAGES and not is_replaced("nemesis", name)
+
+
+def resolve_checker(name: str) -> str:
+    """Return the name by which to create a checker that the user asks for.
+
+    It is the reference of an installed plug-in if that has the name of a built-in checker.
+    """
+    return (name in CHECKERS and find_installed("splitbrain.checkers", name)) or name
 
 
 @_loading("checker")
@@ -382,12 +396,19 @@ def rate_of(cluster_name: str) -> float | None:
 
 def is_builtin(role: str, name: str) -> bool:
     """Return whether a name is a built-in, so that creating it imports no code of plug-ins."""
-    return name in _TABLES[role]
+    return name in _TABLES[role] and (role == "checker" or not is_replaced(role, name))
+
+
+def is_replaced(role: str, name: str) -> bool:
+    """Return whether an installed plug-in has taken the name of a built-in."""
+    is_taken = name in _TABLES[role] or (role == "nemesis" and name in PACKAGES)
+    return is_taken and find_installed(f"splitbrain.{LISTINGS[role]}", name) is not None
 
 
 def is_own_cluster(name: str) -> bool:
     """Return whether a built-in kind of cluster has this name, or a pattern that matches it."""
-    return name in CLUSTERS or any(cluster_kind(builtin).matches(name) for builtin in CLUSTERS)
+    builtins = [builtin for builtin in CLUSTERS if is_builtin("cluster", builtin)]
+    return name in builtins or any(cluster_kind(builtin).matches(name) for builtin in builtins)
 
 
 def names(role: str) -> Mapping[str, str]:
@@ -395,10 +416,9 @@ def names(role: str) -> Mapping[str, str]:
     table = _TABLES[role]
     group = f"splitbrain.{LISTINGS[role]}"
     listed = {name: entry.summary for name, entry in table.items()}
-    listed |= dict.fromkeys(installed_names(group), "an installed plug-in")
     if role == "nemesis":
         listed |= {name: f"group: {', '.join(kinds)}" for name, kinds in PACKAGES.items()}
-    return listed
+    return listed | dict.fromkeys(installed_names(group), "an installed plug-in")
 
 
 def _build(role: str, name: str, arguments: Mapping[str, object]) -> object:
@@ -444,7 +464,7 @@ def _find(role: str, name: str) -> object:
     """Return the class, function or instance that a name stands for. Raises: UsageError."""
     table = _TABLES[role]
     group = f"splitbrain.{LISTINGS[role]}"
-    if name in table:
+    if is_builtin(role, name):
         return load_builtin(table[name].reference)
     if looks_like_reference(name):  # "module:Attribute" or "file.py:Attribute"
         return load_reference(name)

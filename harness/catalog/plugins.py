@@ -10,7 +10,7 @@ from functools import cache
 from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import is_harness_module
@@ -89,20 +89,31 @@ def load_installed(group: str, name: str) -> object | None:
     return None
 
 
+def find_installed(group: str, name: str) -> str | None:
+    """Return the `module:Attribute` of the entry point of this name, without importing it."""
+    entries = _entry_points(group, tuple(sys.path))
+    return next((f"{entry.module}:{entry.attr}" for entry in entries if entry.name == name), None)
+
+
 def installed_names(group: str) -> tuple[str, ...]:
     """Return the names of the entry points in a group."""
     return tuple(sorted(entry.name for entry in _entry_points(group, tuple(sys.path))))
 
 
 @cache
-def _entry_points(group: str, _search_path: tuple[str, ...]) -> EntryPoints:
-    """Return the entry points of a group; cached, since that reads a file of every package.
+def _entry_points(group: str, search_path: tuple[str, ...]) -> EntryPoints:
+    return _read_entry_points(search_path).select(group=group)
+
+
+@cache
+def _read_entry_points(_search_path: tuple[str, ...]) -> EntryPoints:
+    """Return all entry points; cached, since that reads a file of every package.
 
     _search_path: only part of the cache key, so that a change of `sys.path` is noticed.
     """
     from importlib.metadata import entry_points  # noqa: PLC0415 - slow to import
 
-    return entry_points(group=group)
+    return cast("EntryPoints", entry_points())  # Python 3.11 has another class with `select`
 
 
 def _list_defined_classes(module: ModuleType) -> list[str]:

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS, WORKLOADS
+from splitbrain.core.added_names import describe_ignored_name, find_release
 from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin import is_harness_module, list_user_defined_names
 from splitbrain.core.system import System
@@ -81,9 +82,16 @@ class SystemAdapter(AdapterWithFacts, System):
                 self._warn(f"{name!r} is not used: did you mean DaemonSpec({field}=...)?")
 
     def _warn_of_client(self, client_class: object) -> None:
-        """Warn of members of the user's client class that seem misspelt."""
+        """Warn of members of the user's client class that seem misspelt, or mean something else."""
         if not isinstance(client_class, type):
             return
+        for base in client_class.__mro__:
+            for name, default in vars(base).items():
+                is_added = is_harness_module(base.__module__) and find_release(base.__name__, name)
+                if is_added and not isinstance(getattr(client_class, name), type(default)):
+                    problem = f"it is not a {type(default).__name__}"
+                    self._warn(f"client's {describe_ignored_name(base.__name__, name, problem)}")
+
         for name, meant in misspelt_members(client_class, {}):
             # Warn only if both are methods or neither is. For example, a boolean attribute `closed`
             # is not a misspelling of the method `close`.

@@ -178,6 +178,7 @@ def check(
     as_json: bool,
 ) -> int:
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
+    from splitbrain.catalog import resolve_checker  # noqa: PLC0415
     from splitbrain.core.value import canonical  # noqa: PLC0415
     from splitbrain.parallel.check_many import check_paths  # noqa: PLC0415
     from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
@@ -188,7 +189,7 @@ def check(
         # The program may have started in a private network, which has no route to the scheduler.
         leave_program_network()
     options = CheckOptions(
-        checkers=listed_names(checkers, "--checker"),
+        checkers=tuple(map(resolve_checker, listed_names(checkers, "--checker"))),
         model=model,
         consistency=consistency,
         failed_cas=failed_cas,

@@ -26,6 +26,13 @@ from splitbrain.core.value import Value
 
 T = TypeVar("T")
 
+MINORITY = "minority"
+
+
+def is_tolerance(value: object) -> bool:
+    """Return whether a value says how many nodes may fail, as `tolerates` must."""
+    return value == MINORITY or (type(value) is int and value >= 0)
+
 
 class Facts:
     """A read-only view of a mapping of facts: `Facts(evidence.facts).initial`."""
@@ -82,8 +89,9 @@ class Facts:
 
     @property
     def tolerates(self) -> Value:
-        """How many nodes may fail: "minority" or a number. `build_failure_limits` validates it."""
-        return self._facts.get("tolerates")
+        """How many nodes may fail: "minority" or a number."""
+        tolerates = self._facts.get("tolerates")
+        return tolerates if is_tolerance(tolerates) else None
 
     @property
     def tolerates_partial_partitions(self) -> bool:

@@ -34,8 +34,6 @@ from enum import Enum, auto
 from functools import cache
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast, get_args, get_origin
 
-from splitbrain.core.value import Value
-
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., object])
 
@@ -72,7 +70,7 @@ class MemberSpec:
     strict: bool = False
     """Whether a plug-in is refused if this member has the wrong type. Otherwise the member is
     ignored with a warning: the plug-in may predate the member, and use the name for something
-    else."""
+    else. That always holds for the members in `added_names.py`."""
     only_inherited: bool = False
     """Whether the member is read only from plug-ins that inherit from the base class. A plug-in
     that merely has the right methods, without inheriting, was written before the member existed."""
@@ -238,6 +236,17 @@ def unwrapped(plugin: object) -> Any:  # noqa: ANN401
     return plugin if inner is None else unwrapped(inner)
 
 
+def inherits_name(plugin: object, attribute: str) -> bool:
+    """Return whether a plug-in is the built-in one of its name, or a subclass of that one.
+
+    attribute: the one that holds the name, such as "kind".
+    """
+    return any(
+        is_harness_module(cls.__module__) and vars(cls).get(attribute) == getattr(plugin, attribute)
+        for cls in type(unwrapped(plugin)).__mro__
+    )
+
+
 def list_user_defined_names(adapted: object) -> set[str]:
     """Return the names that a user's object and classes define, without built-in parents."""
     plugin = vars(adapted).get("__wrapped__", adapted)
@@ -272,23 +281,3 @@ def class_name(plugin: object) -> str:
 def hyphenated_name(plugin: object) -> str:
     """Return "durable-index" for the class `DurableIndex`, or for an instance of it."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", class_name(plugin)).lower()
-
-
-def collect_promises(plugin: object) -> Mapping[str, Value]:
-    """Return the promises of a plug-in or its class as facts.
-
-    A promise that is a mapping becomes one fact for each of its keys.
-    """
-    facts: dict[str, Value] = {}
-    plugin_class = plugin if isinstance(plugin, type) else type(plugin)
-    for member in members_of(find_base_class(plugin_class)).values():
-        if member.spec.is_promise:
-            facts |= promise_to_facts(member, getattr(plugin, member.name))
-    return facts
-
-
-def promise_to_facts(promise: Member, value: Any) -> Mapping[str, Value]:  # noqa: ANN401
-    """Return the facts under which a promise is stored."""
-    if get_origin(promise.type) is Mapping and isinstance(value, Mapping):
-        return value
-    return {} if value is None else {promise.name: value}

@@ -11,12 +11,12 @@ from collections.abc import Collection, Mapping, Sequence
 import msgspec
 
 from splitbrain.core.errors import ContractError
+from splitbrain.core.facts import MINORITY
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
 
 QUORUM = "quorum_guarantee"
 """The name of the fact that holds `Quorum`. Runs of releases up to 0.7.0 do not have it."""
-MINORITY = "minority"
 
 
 class Limit(msgspec.Struct, frozen=True):

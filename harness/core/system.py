@@ -32,12 +32,13 @@ from msgspec import json
 from splitbrain.core.client import ClientFactory, with_addresses
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Trace
-from splitbrain.core.facts import Facts
+from splitbrain.core.facts import MINORITY, Facts, is_tolerance
 from splitbrain.core.fault import DrawContext
 from splitbrain.core.forced_stop import MAX_GRACE_S
 from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.objectives import Objectives
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import (
@@ -48,7 +49,6 @@ from splitbrain.core.plugin import (
     MemberSpec,
     Plugin,
     class_name,
-    collect_promises,
     computed_default,
     implemented,
     is_harness_module,
@@ -235,6 +235,7 @@ _SECONDS = replace(
     PROMISE,
     check=("a number of seconds", lambda seconds: type(seconds) in (int, float) and seconds >= 0),
 )
+_TOLERANCE = replace(PROMISE, check=(f'"{MINORITY}" or a number of nodes', is_tolerance))
 _ANY_MAPPING = MemberSpec(accepts=Mapping)
 LEAST_VALUE_BYTES = 32
 """The lowest permitted `max_value_bytes`. A value that is sent as text stands for a number, and any
@@ -284,7 +285,7 @@ class System(Plugin):
     failover_s: Annotated[float | None, PROMISE] = None
     """How long it needs to work again without a failed node; random faults last longer. Default: a
     sixth of `recovery_bound_s`."""
-    tolerates: Annotated[int | str | None, PROMISE] = None
+    tolerates: Annotated[int | str | None, _TOLERANCE] = None
     """How many nodes may be down, paused or cut off: "minority", or a number. The others must then
     serve within `recovery_bound_s`."""
     tolerates_partial_partitions: Annotated[bool | None, PROMISE] = None

@@ -6,8 +6,9 @@ checks it against its declaration (`core/plugin.py`), and guards each method (`c
 missing comes from the base class. So the rest of the harness can use any member unchecked.
 
 A member is an attribute or method that the base class declares. A strict member must have the right
-type; any other member with a wrong type is ignored with a warning. A promise is a member that
-states a guarantee, such as `recovery_bound_s`, and that checkers get as a fact.
+type, unless its name was once free (`core/added_names.py`); any other member with a wrong type is
+ignored with a warning. A promise is a member that states a guarantee, such as `recovery_bound_s`,
+and that checkers get as a fact.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 
+from splitbrain.core.added_names import describe_ignored_name, find_release
 from splitbrain.core.errors import ContractError, HarnessError
+from splitbrain.core.member_values import explain_other_use, promise_to_facts, read_builtin_value
 from splitbrain.core.plugin import (
     Member,
     find_base_class,
@@ -23,13 +26,12 @@ from splitbrain.core.plugin import (
     is_harness_module,
     list_user_defined_names,
     members_of,
-    promise_to_facts,
 )
+from splitbrain.core.type_checks import misfit
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import guard
 from splitbrain.plugins.near_misses import misspelt_facts, misspelt_members
 from splitbrain.plugins.tracebacks import located_error
-from splitbrain.plugins.type_checks import misfit
 
 
 class Adapter:
@@ -136,6 +138,13 @@ class Adapter:
                 self._warn(f"{member.name!r} counts only in a class that inherits from {base}")
             return None
 
+        # The user's code may be older than the member. It then keeps the name for itself, and the
+        # harness goes on as if that code did not define it.
+        if problem := explain_other_use(self.__wrapped__, self._base, member):
+            self._warn(describe_ignored_name(self._base.__name__, member.name, problem))
+            inherited = read_builtin_value(self.__wrapped__, member.name)
+            return None if member.spec.only_own else implemented(inherited)
+
         try:
             value: Any = getattr(self.__wrapped__, member.name, None)
         except HarnessError:
@@ -205,6 +214,12 @@ class AdapterWithFacts(Adapter):
         promises = [name for name in members if members[name].spec.is_promise]
         for name, meant in misspelt_facts(facts, (*promises, *self._known_facts)):
             self._warn(f"fact {name!r} is not known: did you mean {meant!r}?")
+        space = self._base.__name__
+        for name in promises:
+            is_added = facts.get(name) is not None and find_release(space, name)
+            if is_added and (expected_type := misfit(members[name], facts[name])):
+                problem = f"it is not {expected_type}"
+                self._warn(f"fact {describe_ignored_name(space, name, problem)}")
         for name, value in self._own_promises():
             if facts[name] != value:
                 self._warn(f"{name!r} is ignored: its `facts` has {facts[name]!r} instead")

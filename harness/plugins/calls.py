@@ -2,7 +2,7 @@
 
 `guard` returns a method of a system, nemesis, workload or checker. If the object is built in,
 that is the method itself. If it is a user's, each call has a time limit (`watchdog.py`) and its
-result is checked (`type_checks.py`). A call that hangs, exits, raises or returns the wrong type
+result is checked (`core/type_checks.py`). A call that hangs, exits, raises or has a wrong result
 becomes a `PluginError`, which names the file and line.
 
 Many callers go on after an error, as the fault scheduler must. So each `PluginError` is also
@@ -33,8 +33,8 @@ from splitbrain.core.errors import (
     RemoteError,
 )
 from splitbrain.core.plugin import Duration, Member, MemberSpec, is_harness_module
+from splitbrain.core.type_checks import ANYTHING, is_list, make_type_check
 from splitbrain.plugins.tracebacks import definition_location, error_location, located_error
-from splitbrain.plugins.type_checks import ANYTHING, is_list, make_type_check
 from splitbrain.plugins.watchdog import Abandoned, OverdueError, Step, TimeLimits, watched
 from splitbrain.util.signals import is_interruption
 

@@ -13,7 +13,7 @@ from functools import lru_cache
 from types import CodeType
 
 from splitbrain.core.plugin import Member, is_harness_module
-from splitbrain.plugins.type_checks import misfit
+from splitbrain.core.type_checks import misfit
 
 SIMILARITY = 0.85
 """From this ratio of `difflib` on, a name is taken for a misspelling: `guarantees`, `unsetled`."""

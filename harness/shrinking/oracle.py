@@ -164,6 +164,8 @@ def _prepare_with_checker(name: str, plan: Plan) -> Prepared:
     """Prepare a run that only one checker judges."""
     prepared = prepare(plan)
     pairs = zip(prepared.checkers, prepared.recipes, strict=True)
-    kept = [(checker, recipe) for checker, recipe in pairs if checker.name == name]
+    # The verdict "set#2" is that of the second checker named "set", and needs the first one too.
+    names = (name, name.partition("#")[0])
+    kept = [(checker, recipe) for checker, recipe in pairs if checker.name in names]
     checkers, recipes = zip(*kept, strict=True) if kept else ((), ())
     return replace(prepared, checkers=checkers, recipes=recipes)

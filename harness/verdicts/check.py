@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import cast
 
 from splitbrain import catalog
+from splitbrain.core.added_names import is_added_after
 from splitbrain.core.errors import StoreError, UsageError
 from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.facts import Facts
@@ -52,7 +53,7 @@ from splitbrain.store.result_file import (
 from splitbrain.store.run_directory import RunDirectory, StoredRun, is_run, load_run
 from splitbrain.util.resource_limits import USUAL, Limits, within
 from splitbrain.verdicts.case import Case
-from splitbrain.verdicts.checker_building import build_checker, build_checkers
+from splitbrain.verdicts.checker_building import USERS_PREFIX, build_checker, build_checkers
 from splitbrain.verdicts.chosen_model import has_own_state, require_model
 from splitbrain.verdicts.files.field_meanings import FIELD_MEANINGS, IGNORED
 from splitbrain.verdicts.files.final_reads import with_final_facts
@@ -116,7 +117,7 @@ def judge(
     # The catalog creates checkers by name. `register` returns a name for a class or an instance,
     # valid within this block. Child processes need not know it, hence `to_children=False`.
     with passing(to_children=False) as register:
-        name = register(checker)
+        name = catalog.resolve_checker(register(checker))
         if INITIAL in arguments and catalog.is_builtin("checker", name):
             evidence = with_facts({INITIAL: arguments.pop(INITIAL)}, evidence)
         instance = catalog.checker(name, arguments)
@@ -257,11 +258,11 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     with within(options.limits, path):
         stored = load_run(path)
         stored = dataclasses.replace(stored, evidence=with_facts(options.facts, stored.evidence))
-        recipes = _choose_recipes(path, stored.evidence)
+        stored_result = result_if_readable(stored.result)
+        recipes = _choose_recipes(path, stored.evidence, stored_result)
         checkers, untrusted_verdicts = build_checkers(recipes, options, path)
 
     facts = adjust_facts(stored.evidence.facts, options, checkers)
-    stored_result = result_if_readable(stored.result)
     earlier_verdicts = _get_reusable_verdicts(stored_result, options)
     legacy_verdicts = _select_legacy_verdicts(stored.plan, earlier_verdicts)
     case = dataclasses.replace(
@@ -287,14 +288,15 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
     return with_minimal_histories(result, checkers)
 
 
-def _choose_recipes(path: Path, evidence: Evidence) -> Recipes:
+def _choose_recipes(path: Path, evidence: Evidence, result: StoredResult | None) -> Recipes:
     """Return the recipes of the checkers that judge a stored run.
 
     An old run, which records no expected evidence, gets a default checker if checkers.json is
     missing. In a newer run that file is lost evidence, and no checker is assumed.
     """
     is_old_run = evidence.expected is None
-    return _read_recipes(path) if is_old_run or _read_checker_names(path) else []
+    version = "" if result is None else result.version
+    return _read_recipes(path, version) if is_old_run or _read_checker_names(path) else []
 
 
 def _get_reusable_verdicts(
@@ -446,11 +448,14 @@ def _list_phases(stored: StoredRun) -> Sequence[str]:
 def _read_checker_names(path: Path) -> frozenset[str]:
     if not (path / CHECKERS).exists():
         return frozenset()
-    return frozenset(name for name, _ in _read_recipes(path))
+    return frozenset(name.removeprefix(USERS_PREFIX) for name, _ in _read_recipes(path))
 
 
-def _read_recipes(path: Path) -> Recipes:
-    """Return the names and parameters of the checkers that a stored run lists."""
+def _read_recipes(path: Path, version: str = "") -> Recipes:
+    """Return the names and parameters of the checkers that a stored run lists.
+
+    version: that of the release that stored the run, if it is known.
+    """
     file = path / CHECKERS
     if not file.exists():
         return [("linearizable", {})]
@@ -464,7 +469,9 @@ def _read_recipes(path: Path) -> Recipes:
         parameters = entry.get("parameters") if isinstance(entry, dict) else None
         if not isinstance(entry, dict) or not isinstance(parameters, dict):
             raise UsageError(malformed)
-        recipes.append((str(entry.get("name")), parameters))
+        name = str(entry.get("name"))
+        is_users = entry.get("is_users") or is_added_after("checker", name, version)
+        recipes.append((USERS_PREFIX + name if is_users else name, parameters))
     return recipes
 
 

@@ -31,6 +31,9 @@ from splitbrain.util.resource_limits import PARAMETERS
 from splitbrain.verdicts.chosen_model import is_user_defined, resolve_model
 from splitbrain.verdicts.options import CHECKERS_WITH_CONSISTENCY, CheckOptions, Recipes
 
+USERS_PREFIX = "user:"
+"""Precedes the name in the recipe of a user's checker, if a built-in one has that name too."""
+
 
 def build_checkers(
     recipes: Recipes, options: CheckOptions, path: Path
@@ -49,17 +52,21 @@ def build_checkers(
             _require_known(options.parameters, checkers)
             return checkers, {}
 
-        untrusted_verdicts = {}
+        checkers = []
+        untrusted_verdicts: dict[str, Verdict] = {}
         for name, parameters in recipes:
             if why := _explain_distrust(name, parameters, options):
                 # Applying this rule turns the empty, valid verdict into an unknown one.
-                untrusted_verdicts[name] = Rule.FOREIGN_CHECKER.apply(valid(), why)
+                verdict = Rule.FOREIGN_CHECKER.apply(valid(), why)
+                untrusted_verdicts[name.removeprefix(USERS_PREFIX)] = verdict
+                continue
 
-        checkers = [
-            build_checker(name, parameters, options)
-            for name, parameters in recipes
-            if name not in untrusted_verdicts
-        ]
+            is_users = name.startswith(USERS_PREFIX)
+            source = catalog.resolve_checker(name.removeprefix(USERS_PREFIX)) if is_users else name
+            checker = build_checker(source, parameters, options)
+            if checker.name in untrusted_verdicts:  # the user's checker of this name came first
+                checker.name += "#2"
+            checkers.append(checker)
         _require_known(options.parameters, checkers)
     return checkers, untrusted_verdicts
 
@@ -89,7 +96,7 @@ def _choose_parameters(name: str, recipes: Recipes, options: CheckOptions) -> Ma
         defaults = default_checker.parameters()
 
     # Pass on only the stored values that differ from the defaults, and that no option overrides.
-    stored = stored_by_name.get(verdict_name, {})
+    stored = stored_by_name.get(USERS_PREFIX + verdict_name, stored_by_name.get(verdict_name, {}))
     restorable_names = {*constructor.parameters, *defaults} - set(overrides)
     restored = {
         key: value
@@ -122,12 +129,14 @@ def _explain_distrust(
     name: str, parameters: Mapping[str, Value], options: CheckOptions
 ) -> str | None:
     """Return a message if creating a checker would import code that only a run names."""
-    if options.trusts_run:
+    verdict_name = name.removeprefix(USERS_PREFIX)
+    can_be_found = name == verdict_name or catalog.is_replaced("checker", verdict_name)
+    if options.trusts_run and can_be_found:
         return None
 
     problem = "is not built in, and a run's own code is never imported"
     if not catalog.is_builtin("checker", name):
-        return f"{name!r} {problem}: name it with --checker file.py:Name"
+        return f"{verdict_name!r} {problem}: name it with --checker file.py:Name"
 
     model = parameters.get("model")
     if options.model is None and isinstance(model, str) and is_user_defined(model):

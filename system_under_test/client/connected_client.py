@@ -220,7 +220,7 @@ class ConnectedClient(ABC, Generic[C]):
 
     def __keeps_connection(self, error: Exception, meaning: Meaning) -> bool:
         """Return whether `keep_after_timeout` lets the connection survive this error."""
-        if not self.keep_after_timeout or meaning is not Meaning.UNKNOWN:
+        if self.keep_after_timeout is not True or meaning is not Meaning.UNKNOWN:
             return False
         # Many libraries have an exception of their own for timeouts.
         is_timeout = isinstance(error, TimeoutError) or self.__left_s() <= _SHORTEST_S

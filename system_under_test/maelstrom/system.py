@@ -24,9 +24,9 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Trace
 from splitbrain.core.guarantee import REPLICATES_TRANSACTIONS
 from splitbrain.core.host import Host, Topology
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
-from splitbrain.core.plugin import collect_promises
 from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import client_for

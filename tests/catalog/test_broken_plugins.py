@@ -111,10 +111,6 @@ class EmptyName(Good):
     name = ""
 
 
-class TakenName(Good):
-    name = "stats"
-
-
 class TakesNothing(Good):
     def check(self):
         return None
@@ -233,7 +229,6 @@ NEMESES = {
 CHECKERS = {
     "NumberedName": "'name' must be a string, not 5",
     "EmptyName": "'name' must be a string, not ''",
-    "TakenName": "there is another checker named 'stats'",
     "TakesNothing": "'check' must be a method that takes (evidence)",
     "NoMethod": "'check' must be a method that takes (evidence), not 3",
     "NeedsText": "'needs' must be a list of Need.HISTORY, ",

@@ -25,7 +25,7 @@ SOURCES = (
     # What stands between users' code and the harness.
     "harness/generators/processes.py",
     "harness/plugins/adapter.py",
-    "harness/plugins/type_checks.py",
+    "harness/core/type_checks.py",
     "harness/values/translation.py",
     # What orders the events of a report.
     "harness/report/explanation/event.py",

@@ -14,7 +14,7 @@ from splitbrain.workloads.workload import Workload
 def select_checker_parameters(plan: Plan) -> dict[str, Mapping[str, Value]]:
     """Return for each of the user's checkers the parameters that its constructor takes."""
     by_checker: dict[str, Mapping[str, Value]] = {}
-    for checker in plan.checkers:
+    for checker in map(catalog.resolve_checker, plan.checkers):
         if not catalog.is_builtin("checker", checker):
             names = plan.parameters.keys() & catalog.checker_constructor(checker).parameters
             by_checker[checker] = {name: plan.parameters[name] for name in sorted(names)}

@@ -57,6 +57,7 @@ from splitbrain.plugins.calls import is_users, with_timeout
 from splitbrain.plugins.references import why_only_here
 from splitbrain.plugins.role_systems import leading_roles, parts_of
 from splitbrain.runs import client_process
+from splitbrain.runs.preparation.builtin_names import warn_of_builtin_names
 from splitbrain.runs.preparation.client_roles import assign_clients
 from splitbrain.runs.preparation.contention import contention_facts
 from splitbrain.runs.preparation.local_files import (
@@ -180,14 +181,14 @@ def _build_run(plan: Plan) -> Prepared:
         components.workload.setup(traffic.load)
 
     warnings = _collect_warnings(components, traffic, checkers)
-    facts = _collect_facts(components, traffic, warnings)
+    facts = _collect_facts(components, traffic, checkers, warnings)
     experiment = _make_experiment(components, traffic, checkers, facts)
     with plugin_code(f"{plan.system}: goals"):
         goals = goals_of(components.system)
     return Prepared(
         experiment=experiment,
         checkers=checkers,
-        recipes=tuple(map(make_recipe, checkers)),
+        recipes=tuple(make_recipe(checker, checkers) for checker in checkers),
         goals=goals,
         warnings=warnings,
     )
@@ -316,6 +317,7 @@ def _collect_warnings(
     warnings = [
         *warnings_of(system, *parts_of(system).values(), *components.nemeses.values(), *checkers),
         *components.workload_warnings,
+        *warn_of_builtin_names(components.plan, system, components.nemeses, checkers),
     ]
     if portability_warning := why_only_here(components.plan.names()):
         warnings.append(portability_warning)
@@ -328,7 +330,7 @@ def _collect_warnings(
 
 
 def _collect_facts(
-    components: _Components, traffic: _Traffic, warnings: Sequence[str]
+    components: _Components, traffic: _Traffic, checkers: Sequence[Checker], warnings: Sequence[str]
 ) -> Mapping[str, Value]:
     """Return what the checkers need to know about a plan."""
     plan = components.plan
@@ -353,7 +355,7 @@ def _collect_facts(
     if may_have_old_data and is_users(components.named_workload):
         facts[OLD_DATA] = True
     if traffic.unpromised_reason is not None:
-        checker_names = list_workload_checkers(plan, workload, traffic.load)
+        checker_names = list_workload_checkers(plan, workload, traffic.load, checkers)
         facts[UNPROMISED_CHECKERS_FACT] = dict.fromkeys(checker_names, traffic.unpromised_reason)
     if warnings:
         facts[PLAN_WARNINGS] = [*warnings]

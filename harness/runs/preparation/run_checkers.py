@@ -2,7 +2,9 @@
 
 They come from four sources, in this order: the workload, the standard checkers of every run, the
 system, and `--checker`. The workload supplies objects. The others supply names, and a name is
-skipped if the run has that checker already. So a workload can replace a standard checker.
+skipped if the run has that checker already. So a workload can replace a standard checker, with an
+instance or a subclass of it. Any other checker of the user's that has a built-in name runs beside
+the built-in one. It comes first, so the other's verdict gets a suffix, as in "final-state#2".
 
 A workload's *floor* is the number of operations that must succeed during faults, and after them.
 The checker `stats` enforces it, since a run in which hardly anything succeeded proves little.
@@ -16,14 +18,17 @@ from dataclasses import replace
 from splitbrain import catalog
 from splitbrain.catalog.contracts import plugin_code
 from splitbrain.checkers.shared.adapter import CheckerAdapter, adapt_checker
+from splitbrain.checkers.shared.compose import name_verdicts
 from splitbrain.core.cluster import Cluster, collect_daemon_specs
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.operation import Vocabulary
+from splitbrain.core.plugin import inherits_name
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System, compares_replicas
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
+from splitbrain.plugins.calls import is_users
 from splitbrain.runs.preparation.parameters import select_checker_parameters
 from splitbrain.workloads.workload import Workload
 
@@ -45,7 +50,7 @@ def create_checkers(
     always: those of every run. required_faults: the parameters of the checker `faults`.
     Raises: UsageError or ContractError for one that cannot be used, or a name that is taken.
     """
-    checkers: dict[str, Checker] = {}
+    checkers: list[Checker] = []
     parameters_by_checker = {"faults": required_faults, "logs": _get_log_patterns(system)}
     parameters_by_checker["stats"] = {
         "floor_during": workload.floor.during,
@@ -55,31 +60,44 @@ def create_checkers(
     with plugin_code(f"{plan.workload}: checkers"):
         for declared in workload.checkers(load):
             checker = CheckerAdapter.of(declared, plan.workload)
-            if checker.name in checkers:
+            if not _add_checker(checker, checkers):
                 raise ContractError(f"{plan.workload}: two checkers are named {checker.name!r}")
-            checkers[checker.name] = checker
 
+    declared_names = [*map(str, system.checkers), *system.judged_by(plan.workload, plan.parameters)]
+    # The user's code means an installed plug-in of such a name, and a built-in system does not.
     system_checkers = [
-        *map(str, system.checkers),
-        *system.judged_by(plan.workload, plan.parameters),
+        catalog.resolve_checker(name) if is_users(system) else name for name in declared_names
     ]
     # Objectives are limits that the checker `availability` enforces. A script always gets that
     # checker, because its test may declare objectives while it runs.
     if system.availability is not None or system.objectives or plan.objectives or plan.script:
         system_checkers.append("availability")
 
-    for name in dict.fromkeys((*always, *system_checkers, *plan.checkers)):
-        if name in checkers:
+    requested = map(catalog.resolve_checker, plan.checkers)
+    for name in dict.fromkeys((*always, *system_checkers, *requested)):
+        if any(checker.name == name and not takes_builtin_name(checker) for checker in checkers):
             continue
         built = catalog.checker(name, parameters_by_checker.get(name, {}))
-        if built.name in checkers:
+        if not _add_checker(built, checkers):
             message = f"{name}: there is another checker named {built.name!r}"
             raise UsageError(message, advice="leave one out, or give it a different `name`")
-        checkers[built.name] = built
 
-    if plan.script is not None:
-        checkers["stats"] = _drop_floor_during_faults(checkers["stats"])
-    return tuple(checkers.values())
+    return tuple(checkers if plan.script is None else map(_drop_floor_during_faults, checkers))
+
+
+def _add_checker(checker: Checker, checkers: list[Checker]) -> bool:
+    """Add a checker, unless its name is taken. One user's and one built-in checker may share it."""
+    namesakes = [index for index, other in enumerate(checkers) if other.name == checker.name]
+    if any(is_users(checkers[index]) == is_users(checker) for index in namesakes):
+        return False
+    checkers.insert(namesakes[0] if namesakes and is_users(checker) else len(checkers), checker)
+    return True
+
+
+def takes_builtin_name(checker: Checker) -> bool:
+    """Return whether a checker has the name of a built-in one, without being of its class."""
+    has_builtin_name = is_users(checker) and catalog.is_builtin("checker", checker.name)
+    return has_builtin_name and not inherits_name(checker, "name")
 
 
 def list_standard_checkers(
@@ -96,27 +114,39 @@ def list_standard_checkers(
     ]
 
 
-def list_workload_checkers(plan: Plan, workload: Workload, load: Load) -> Sequence[str]:
-    """Return the names of the checkers that only the workload asks for."""
-    names = {adapt_checker(checker).name for checker in workload.checkers(load)}
-    return sorted(names - {*EVERY_RUN_CHECKERS, *plan.checkers})
+def list_workload_checkers(
+    plan: Plan, workload: Workload, load: Load, checkers: Sequence[Checker]
+) -> Sequence[str]:
+    """Return the verdicts' names of those of a run's checkers that only the workload asks for."""
+    declared = {(item.name, is_users(item)) for item in map(adapt_checker, workload.checkers(load))}
+    requested = {*EVERY_RUN_CHECKERS, *map(catalog.resolve_checker, plan.checkers)}
+    return sorted(
+        verdict_name
+        for verdict_name, checker in name_verdicts(checkers).items()
+        if (checker.name, is_users(checker)) in declared and checker.name not in requested
+    )
 
 
-def make_recipe(checker: Checker) -> Value:
-    """Return the name and the parameters from which a checker can be created again."""
+def make_recipe(checker: Checker, checkers: Sequence[Checker]) -> Value:
+    """Return the name and the parameters from which one of a run's checkers is created again."""
     with plugin_code(f"the checker {checker.name!r}: parameters"):
         parameters = checker.parameters()
-        return {"name": checker.name, "parameters": require_value(dict(parameters))}
+        recipe = {"name": checker.name, "parameters": require_value(dict(parameters))}
+
+    # Without this mark, a later check would take the name for that of the built-in checker.
+    shares_name = sum(other.name == checker.name for other in checkers) > 1
+    needs_mark = takes_builtin_name(checker) or (shares_name and is_users(checker))
+    return {**recipe, "is_users": True} if needs_mark else recipe
 
 
-def _drop_floor_during_faults(stats: Checker) -> Checker:
-    """Return the checker `stats` without its minimum of successful operations during faults.
+def _drop_floor_during_faults(checker: Checker) -> Checker:
+    """Return a checker; if it is `stats`, without its minimum of successes during faults.
 
     This is for scripts, whose tests assert for themselves what must work during a fault.
     """
     from splitbrain.checkers.every_run.stats import Stats  # noqa: PLC0415 - slow
 
-    return replace(stats, floor_during=0) if isinstance(stats, Stats) else stats
+    return replace(checker, floor_during=0) if isinstance(checker, Stats) else checker
 
 
 def _get_log_patterns(system: System) -> Mapping[str, Value]:

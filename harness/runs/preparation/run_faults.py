@@ -47,6 +47,7 @@ from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.node_fault import NodeFault, why_cannot_hit_clients
 from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
+from splitbrain.plugins.calls import is_users
 from splitbrain.runs.preparation.fault_validation import (
     naming_fault_in_errors,
     validate_faults,
@@ -64,7 +65,12 @@ def load_nemeses(
     names, optional = catalog.expanded(plan.nemeses)
     # `PACKAGED_SINCE` has the kinds that joined a group later, each with the edition that added it.
     newer_kinds = [name for name in names if name in optional and name in catalog.PACKAGED_SINCE]
-    nemeses = dict(by_kind(catalog.nemesis(name) for name in names if name not in newer_kinds))
+    loaded = [catalog.nemesis(name) for name in names if name not in newer_kinds]
+    # A user's nemesis takes the place of the built-in one of its kind, which a group may include.
+    users_kinds = {nemesis.kind for nemesis in loaded if is_users(nemesis)}
+    replaced_kinds = {nemesis.kind for nemesis in loaded if not is_users(nemesis)} & users_kinds
+    kept = [item for item in loaded if is_users(item) or item.kind not in replaced_kinds]
+    nemeses = dict(by_kind(kept))
 
     # Later releases added kinds to groups such as `all`. Adding a kind changes the faults of a
     # seed, so a plan gets such a kind only if it can take hold.
@@ -86,7 +92,7 @@ def load_nemeses(
             with naming_fault_in_errors(fault):
                 nemeses[fault.kind] = catalog.nemesis(fault.kind)
     listed_kinds = {fault.kind for fault in listed_faults}
-    return nemeses, optional - dropped_kinds - listed_kinds
+    return nemeses, optional - dropped_kinds - listed_kinds - replaced_kinds
 
 
 def _can_use_newer_kind(kind: str, plan: Plan, system: System, cluster: Cluster) -> bool:
@@ -96,6 +102,8 @@ def _can_use_newer_kind(kind: str, plan: Plan, system: System, cluster: Cluster)
     """
     if catalog.PACKAGED_SINCE[kind] > plan.package_edition or cluster.cluster_kind.is_simulated:
         return False
+    if catalog.is_replaced("nemesis", kind):
+        return True
     nemesis = cast("NodeFault[Any]", catalog.nemesis(kind))
     # The programs of an attached system are changed only if the user names this kind explicitly.
     if cluster.is_attached and nemesis.changes_programs:

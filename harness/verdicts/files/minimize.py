@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain import catalog
+from splitbrain.checkers.shared.compose import unwrap_limited
 from splitbrain.checkers.shared.minimize import Minimum, minimize
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence, Need
@@ -16,6 +17,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Checker, Status, Verdict
 from splitbrain.formats.export import write_judged
 from splitbrain.formats.header import Header
+from splitbrain.plugins.calls import is_users
 
 TIME_LIMIT_S = 60.0
 """Time limit for the search for one minimal history."""
@@ -80,7 +82,10 @@ def _choose_smallest_anomaly(anomalies: Sequence[Anomaly]) -> Anomaly:
 def _with_shorter_limit(checker: Checker) -> Checker:
     parameters = checker.parameters()
     limit = parameters.get("time_limit_s")
-    if not isinstance(limit, (int, float)) or not catalog.is_builtin("checker", checker.name):
+    is_builtin = catalog.is_builtin("checker", checker.name) and not is_users(
+        unwrap_limited(checker)
+    )
+    if not isinstance(limit, (int, float)) or not is_builtin:
         return checker
     shorter: dict[str, Value] = {**parameters, "time_limit_s": min(limit, CHECK_LIMIT_S)}
     return catalog.checker(checker.name, shorter)

@@ -29,7 +29,7 @@ from splitbrain.core.client import Ok
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.guarantee import KEEPS_WRITES
 from splitbrain.core.host import Host, Topology
-from splitbrain.core.plugin import collect_promises
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value
 from splitbrain.releases.conda import CondaPackage

@@ -24,8 +24,8 @@ from pymongo.errors import ConnectionFailure, OperationFailure
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.guarantee import KEEPS_WRITES
 from splitbrain.core.host import Host, Topology
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.operation import OPENING_BALANCES, Vocabulary
-from splitbrain.core.plugin import collect_promises
 from splitbrain.core.replica import Replica
 from splitbrain.core.system import DaemonSpec, LogLines
 from splitbrain.core.value import Value

@@ -13,8 +13,8 @@ from typing import cast
 from splitbrain.core.client import Answer, ClientCoreFactory, Conversation, Ok, Request
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.plugin import collect_promises
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.conversation import reply_of
 from splitbrain.system_under_test.reference.node.actors.account import OPENING_BALANCE

@@ -20,8 +20,8 @@ from splitbrain.core.client import ClientCoreFactory
 from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
+from splitbrain.core.member_values import collect_promises
 from splitbrain.core.operation import STORE, Vocabulary
-from splitbrain.core.plugin import collect_promises
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.node.store.bugs import BUGS
 from splitbrain.system_under_test.reference.node.store.config import Conflict, Level, Options

@@ -123,7 +123,8 @@ def _describe_type(hint: Any) -> str:  # noqa: ANN401
         return "a mapping" + _describe_items(" of names to ", arguments[1])
     if is_list(hint):
         return "a list" + _describe_items(" of ", arguments[0])
-    return f"a {kind.__name__}"
+    article = "an" if kind.__name__[0] in "AEIOU" else "a"
+    return f"{article} {kind.__name__}"
 
 
 def _describe_items(prefix: str, hint: Any) -> str:  # noqa: ANN401
