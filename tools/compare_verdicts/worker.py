@@ -42,6 +42,7 @@ class Worker:
         # A fixed order of sets keeps chance out of the comparison.
         self._environment = {**side.make_environment(), "PYTHONHASHSEED": "0"}
         self._process: subprocess.Popen[bytes] | None = None
+        self._is_busy = False
 
     def call(self, judge: Callable[[], Judgement]) -> Judgement:
         if self._process is None:
@@ -56,12 +57,14 @@ class Worker:
         assert process.stdin
         assert process.stdout
 
+        self._is_busy = True
         with suppress(BrokenPipeError):
             # Pickled twice, so that a failed import leaves no half-read request in the pipe.
             pickle.dump(pickle.dumps(judge), process.stdin)
             process.stdin.flush()
         is_readable = select.select([process.stdout], [], [], TIME_LIMIT_S)[0]
         if is_readable and (answer := process.stdout.readline()):
+            self._is_busy = False
             return msgspec.json.decode(answer, type=Judgement)
 
         self.stop()
@@ -72,7 +75,8 @@ class Worker:
         process, self._process = self._process, None
         if process is None:
             return
-        process.send_signal(signal.SIGINT)
+        if self._is_busy:  # an idle process ends with its input
+            process.send_signal(signal.SIGINT)
         try:
             process.communicate(timeout=STOP_LIMIT_S)
         except subprocess.TimeoutExpired:
