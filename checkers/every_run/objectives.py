@@ -22,7 +22,7 @@ from splitbrain.checkers.shared.findings import SHOWN, AnomalyCollector, anomaly
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts, read_record
-from splitbrain.core.load_meter import NS, LoadMeter, Period, Requests
+from splitbrain.core.load_meter import NS, LoadMeter, Outage, Period, Requests
 from splitbrain.core.objectives import OBJECTIVES, PERCENTILES, Objectives
 from splitbrain.core.rules import Rule
 from splitbrain.core.script import RequiredBlock, read_transcript
@@ -160,12 +160,24 @@ class _ObjectivesCheck:
         self._report("high-latency", text, slow.rows[np.argsort(-slow.latency_ns)], timing)
 
     def _check_outage(self, limit_s: float) -> None:
-        outage = self._meter.find_longest_outage(self._period)
-        if outage.duration_s <= limit_s:
-            if not self._meter.count_successes(self._period):
-                self._doubt("max_outage_s", "the load had no success, and ran for less than that")
-            return
+        outages = self._meter.find_outages(self._period)
+        # Two failures with a long silence between them may come from two short outages. So a
+        # single silence that exceeds the limit proves nothing.
+        is_long_silence = outages.longest_silence_ns / NS > limit_s
+        proved_s = (outages.duration_ns - outages.longest_silence_ns * is_long_silence) / NS
+        possible_s = int(outages.possible_duration_ns.max()) / NS
+        if proved_s.max() > limit_s:
+            self._report_outage(outages.get(int(proved_s.argmax())), limit_s)
+        elif possible_s > limit_s:
+            self._doubt(
+                "max_outage_s",
+                f"no {self._noun} succeeded for {possible_s:,.2f} s, but too few were sent to tell "
+                "whether the system was down for so long: send them more often",
+            )
+        elif not self._meter.count_successes(self._period):
+            self._doubt("max_outage_s", "the load had no success, and ran for less than that")
 
+    def _report_outage(self, outage: Outage, limit_s: float) -> None:
         start_ns, end_ns = outage.period
         # Adding 1 ns leaves out the last success, which ended exactly when the outage began.
         attempts = self._meter.find_requests(Period(start_ns + 1, end_ns))

@@ -31,6 +31,7 @@ from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.fault_operations import during_faults, merge_windows
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
 from splitbrain.core.journal import Phase
+from splitbrain.core.load_meter import NS, LoadMeter
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value, from_canonical
@@ -40,14 +41,12 @@ from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
 from splitbrain.service.model import select_client_bugs
 from splitbrain.service.operation_errors import most_frequent_error
 
-NS = 1_000_000_000
 _QUANTILES = {"p50": 50.0, "p95": 95.0, "p99": 99.0, "max": 100.0}
 _OUTCOMES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 OUTAGE_S = 1.0
-"""A time of this length without any success is an outage."""
+"""A shorter outage is left out of the figure `outage_s`."""
 END = np.iinfo(np.int64).max
 """An index beyond the end of any journal."""
-_ROWS_AT_ONCE = 1 << 16
 
 Span = tuple[int, int]
 """A range of journal indexes as (start, end), where the end is excluded."""
@@ -89,7 +88,7 @@ class Stats(HistoryChecker):
         if measures_impact:
             applied_rules += find_degradation(evidence, run.faults)
 
-        stats = _compute_stats(history, run, overlaps, measures_impact=measures_impact)
+        stats = _compute_stats(history, evidence, run, overlaps, measures_impact=measures_impact)
         # `judges=False` says that these statistics alone never make a run valid.
         verdict = Verdict(status=Status.VALID, stats=stats, judges=False).with_rules(applied_rules)
         verdict = add_blind_spots(
@@ -158,9 +157,14 @@ class _RunParts(NamedTuple):
 
 
 def _compute_stats(
-    history: History, run: _RunParts, overlaps: Overlaps, *, measures_impact: bool
+    history: History,
+    evidence: Evidence,
+    run: _RunParts,
+    overlaps: Overlaps,
+    *,
+    measures_impact: bool,
 ) -> dict[str, Value]:
-    load_figures = _measure_main_phase(history, run.main)
+    load_figures = _measure_main_phase(history, evidence, run.main)
     availability = None
     if measures_impact:
         availability = _measure_availability(history.outcome == OK_CODE, run.under_fault)
@@ -330,7 +334,9 @@ def _measure_availability(ok: Booleans, during: Booleans) -> float | None:
     return round(int((ok & during).sum()) / tried, 4) if tried else None
 
 
-def _measure_main_phase(history: History, main: Span | None) -> dict[str, Any] | None:
+def _measure_main_phase(
+    history: History, evidence: Evidence, main: Span | None
+) -> dict[str, Any] | None:
     """Return the duration of the main phase, its rate of successes, and its longest outage."""
     rows = _slice_rows(history, main)
     ends = history.end_ns.items[rows]
@@ -342,18 +348,10 @@ def _measure_main_phase(history: History, main: Span | None) -> dict[str, Any] |
     if last_ns <= first_ns:
         return None
 
-    successes = ends[has_ended & (history.outcome[rows] == OK_CODE)]
-    successes.sort()
-
-    # The gaps are computed in parts, to save memory on long histories.
-    longest_gap_ns = 0
-    previous_ns = first_ns
-    for begin in range(0, len(successes), _ROWS_AT_ONCE):
-        part = successes[begin : begin + _ROWS_AT_ONCE]
-        longest_gap_ns = max(longest_gap_ns, int(np.diff(part, prepend=previous_ns).max()))
-        previous_ns = int(part[-1])
+    successes = int((has_ended & (history.outcome[rows] == OK_CODE)).sum())
+    meter = LoadMeter(evidence)
     return {
         "duration_s": round((last_ns - first_ns) / NS, 3),
-        "ok_per_s": round(len(successes) * NS / (last_ns - first_ns), 1),
-        "longest_outage_s": round(max(longest_gap_ns, last_ns - previous_ns) / NS, 3),
+        "ok_per_s": round(successes * NS / (last_ns - first_ns), 1),
+        "longest_outage_s": round(meter.find_longest_outage(meter.load).duration_s, 3),
     }

@@ -5,8 +5,8 @@ a stall of seconds leaves only a few slow operations in the history. And a time 
 is no outage if nobody asked, as at a low rate or while a test pauses the load.
 
 The method: the requests that waiting clients did not send are estimated from the rate before the
-first fault. An outage begins only once a request is under way, and pauses are taken out of all
-lengths of time.
+first fault. `LoadMeter.find_outages` defines the length of an outage, for all reports and limits.
+Pauses are taken out of all lengths of time.
 
 A request is an operation of the history. A pause is a time in which the clients were held on
 purpose.
@@ -19,6 +19,7 @@ that touch a period.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
@@ -36,6 +37,8 @@ from splitbrain.core.verdict import MIN_SAMPLES
 
 NS = 1_000_000_000
 CHUNK_ROWS = 1024
+PART_ROWS = 1 << 16
+"""About how many operations are searched for outages at once, to save memory."""
 
 
 class Period(NamedTuple):
@@ -46,13 +49,33 @@ class Period(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """A period in which clients sent requests and none succeeded.
-
-    `duration_s` is the length of that period, minus any time in which the load was paused.
-    """
+    """One element of `Outages`."""
 
     period: Period
     duration_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Outages:
+    """The outages of a period, as parallel arrays. See `LoadMeter.find_outages`."""
+
+    start_ns: Integers
+    """When the first request was under way."""
+    end_ns: Integers
+    """When a request succeeded again, or the period ended."""
+    duration_ns: Integers
+    possible_duration_ns: Integers
+    """The duration if the system stayed down until `end_ns`, whether or not anybody asked."""
+    longest_silence_ns: Integers
+    """The longest part of the duration in which no request was under way."""
+
+    def get(self, index: int) -> Outage:
+        period = Period(int(self.start_ns[index]), int(self.end_ns[index]))
+        return Outage(period, int(self.duration_ns[index]) / NS)
+
+    @property
+    def longest(self) -> Outage:
+        return self.get(int(self.duration_ns.argmax()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,29 +182,97 @@ class LoadMeter:
         duration_s = self.measure_duration_s(period)
         return self.count_successes(period) / duration_s if duration_s > 0 else 0.0
 
-    def find_longest_outage(self, period: Period) -> Outage:
-        """Return the longest time in a period during which clients waited and nothing succeeded.
+    def find_outages(self, period: Period, requests: Requests | None = None) -> Outages:
+        """Return the outage before each success of a period, and the one before its end.
 
-        The successes divide the period into gaps. The outage in a gap begins once a request is
-        under way, and lasts until the gap ends. For example, with successes at 1 s and 9 s, and no
-        request under way from 1 s to 6 s, the outage lasts 3 s.
+        An outage is the time between two successes in which clients were trying: a request was
+        under way, or one had failed and the next would fail too. With x for a failure:
+
+            requests     --ok      --x    --x       ------ok
+            outage                 ==========       ======
+
+        So time in which nobody asked counts only between two failures. In a healthy system, an
+        outage is as short as a request.
+
+        requests: those that count; by default, all that were under way in the period.
         """
-        requests = self.find_requests(period)
-        by_end = np.argsort(requests.end_ns, kind="stable")
-        ends_ns = requests.end_ns[by_end]
-        successes_ns = ends_ns[requests.is_ok[by_end] & (ends_ns <= period.end_ns)]
-        gap_starts_ns = np.concatenate(([period.start_ns], successes_ns))
-        gap_ends_ns = np.concatenate((successes_ns, [period.end_ns]))
+        if requests is None:
+            requests = self.find_requests(period)
+        starts_ns, ends_ns, is_failure = self._sort_by_end(requests, period)
 
-        waiting_since_ns = _find_earliest_unfinished(
-            requests.start_ns[by_end], ends_ns, at_ns=gap_starts_ns, default_ns=period.end_ns
+        # The ends of the requests divide the period into steps. In each step, there is first a
+        # silence, which may be empty, and then some request is under way until the step ends.
+        step_starts_ns = np.append(period.start_ns, ends_ns[:-1])
+        asked_ns = np.maximum(_compute_suffix_minima(starts_ns), step_starts_ns)
+        running_asked_ns = self._remove_pauses(asked_ns)
+        running_ends_ns = self._remove_pauses(ends_ns)
+        follows_failure = np.append(False, is_failure[:-1])
+        silences_ns = running_asked_ns - self._remove_pauses(step_starts_ns)
+        silences_ns[~(follows_failure & is_failure)] = 0
+
+        first_steps = np.flatnonzero(~follows_failure)
+        last_steps = np.flatnonzero(~is_failure)
+        waits_ns = running_ends_ns - running_asked_ns
+        return Outages(
+            start_ns=asked_ns[first_steps],
+            end_ns=ends_ns[last_steps],
+            duration_ns=np.add.reduceat(silences_ns + waits_ns, first_steps),
+            possible_duration_ns=running_ends_ns[last_steps] - running_asked_ns[first_steps],
+            longest_silence_ns=np.maximum.reduceat(silences_ns, first_steps),
         )
-        outage_starts_ns = np.clip(waiting_since_ns, gap_starts_ns, gap_ends_ns)
 
-        lengths_ns = self._remove_pauses(gap_ends_ns) - self._remove_pauses(outage_starts_ns)
-        longest = int(lengths_ns.argmax())
-        outage = Period(int(outage_starts_ns[longest]), int(gap_ends_ns[longest]))
-        return Outage(outage, int(lengths_ns[longest]) / NS)
+    def find_longest_outage(self, period: Period) -> Outage:
+        """Return the longest outage of a period, which may have millions of operations."""
+        outages = (self.find_outages(part).longest for part in self._split_at_successes(period))
+        return max(outages, key=lambda outage: outage.duration_s)
+
+    def measure_outage_s(self, rows: Integers, until_ns: int) -> float:
+        """Return the length of the outage that consists of these operations, up to a time.
+
+        All of them count as failures, and no other operation ends the outage. So the caller can
+        measure the outage of one node or key, or one that a proper refusal ends.
+        """
+        starts_ns = self.history.start_ns[rows]
+        ends_ns = self._read_ends_ns(rows)
+        period = Period(min(int(starts_ns.min()), until_ns), min(int(ends_ns.max()), until_ns))
+        failures = Requests(
+            rows, starts_ns, np.minimum(ends_ns, until_ns), np.zeros_like(rows, bool)
+        )
+        return self.find_outages(period, failures).longest.duration_s
+
+    def _sort_by_end(
+        self, requests: Requests, period: Period
+    ) -> tuple[Integers, Integers, Booleans]:
+        """Return the starts and ends of requests, and which of them failed within the period.
+
+        A request that never ended waits until the next success. The end of the period cuts off all
+        requests, and is itself appended as one that takes no time and does not fail.
+        """
+        starts_ns = np.minimum(np.append(requests.start_ns, period.end_ns), period.end_ns)
+        ends_ns = np.append(requests.end_ns, period.end_ns)
+        successes_ns = np.sort(np.append(requests.end_ns[requests.is_ok], period.end_ns))
+        never_ended = np.flatnonzero(~self.history.end_ns.present[requests.rows])
+        ends_ns[never_ended] = successes_ns[np.searchsorted(successes_ns, starts_ns[never_ended])]
+
+        is_failure = np.append(~requests.is_ok, False) & (ends_ns <= period.end_ns)
+        # A failure that ends together with a success belongs to the outage before that success.
+        order = np.lexsort((~is_failure, ends_ns))
+        return starts_ns[order], np.minimum(ends_ns[order], period.end_ns), is_failure[order]
+
+    def _split_at_successes(self, period: Period) -> Iterator[Period]:
+        """Yield parts of a period that have about `PART_ROWS` operations, and cut no outage."""
+        rows = self._find_candidate_rows(period)
+        edges_ns = set()
+        for first_row in range(rows.start + PART_ROWS, rows.stop, PART_ROWS):
+            part = slice(first_row, first_row + PART_ROWS)
+            is_success = self.history.outcome[part] == OK_CODE
+            if self._is_counted is not None:
+                is_success &= self._is_counted[part]
+            edges_ns.update(self._read_ends_ns(part)[is_success][:1].tolist())
+
+        inner_ns = sorted(edge for edge in edges_ns if period.start_ns < edge < period.end_ns)
+        for start_ns, end_ns in pairwise([period.start_ns, *inner_ns, period.end_ns]):
+            yield Period(start_ns, end_ns)
 
     def estimate_unsent(self, period: Period) -> int | None:
         """Return how many requests clients did not send because they were waiting for answers.
@@ -272,24 +363,10 @@ class LoadMeter:
     def _list_chunks(self) -> list[slice]:
         return [slice(row, row + CHUNK_ROWS) for row in range(0, len(self.history), CHUNK_ROWS)]
 
-    def _read_ends_ns(self, rows: slice) -> Integers:
+    def _read_ends_ns(self, rows: slice | Integers) -> Integers:
         """Return when these operations ended, or when they began if they never ended."""
         ends_ns = self.history.end_ns
         return np.where(ends_ns.present[rows], ends_ns.items[rows], self.history.start_ns[rows])
-
-
-def _find_earliest_unfinished(
-    starts_ns: Integers, ends_ns: Integers, *, at_ns: Integers, default_ns: int
-) -> Integers:
-    """Return for each time in `at_ns` the earliest start among the requests that end after it.
-
-    The requests must be sorted by their ends. `default_ns` is the answer if all have ended, and
-    must not precede any start. For example, with requests from 0 to 2, 5 to 6 and 3 to 8, the time
-    1 gives 0, the time 2 gives 3, and the time 8 gives the default.
-    """
-    earliest_from_position = _compute_suffix_minima(np.concatenate((starts_ns, [default_ns])))
-    first_unfinished = np.searchsorted(ends_ns, at_ns, side="right")
-    return earliest_from_position[first_unfinished]
 
 
 def _compute_suffix_minima(numbers: Integers) -> Integers:

@@ -33,7 +33,7 @@ def check(operations, limits, **circumstances):
     [
         ("max_failed", 2, 3, "failed-requests"),
         ("min_success_share", 0.97, 0.96, "failed-requests"),
-        ("max_outage_s", 2.5, 2.501, "long-outage"),
+        ("max_outage_s", 2, 2.501, "long-outage"),
         ("p99_ms", 1999, 2000, "high-latency"),
         ("min_throughput_share", 0.5, 0.0125, "low-throughput"),
     ],
@@ -56,7 +56,7 @@ def test_overload_does_not_excuse_a_prompt_error():
     [
         ([*STEADY, op(5, took_s=1)], {"p99_ms": 100}),
         ([op(5, took_s=1)] * 19, {"p50_ms": 100}),
-        ([op(1, "fail"), op(5)], {"max_outage_s": 1}),
+        ([op(1, "info", took_s=2), op(5)], {"max_outage_s": 1}),
         ([*STEADY, *[op(5)] * 70], {"min_throughput_share": 0.9}),
     ],
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import random
 
 import pytest
@@ -52,20 +51,16 @@ def test_the_figures_equal_plain_counting():
         share = during["ok"] / sum(during.values())
         assert stats["availability_during_faults"] == round(share, 4), seed
         first, last = min(at for at, _, _ in load), max(until for _, until, _ in load)
-        successes = sorted(until for _, until, outcome in load if outcome == "ok")
-        outage_s = max(b - a for a, b in itertools.pairwise([first, *successes, last]))
-        assert stats["main"] == {
-            "duration_s": round(last - first, 3),
-            "ok_per_s": round(len(successes) / (last - first), 1),
-            "longest_outage_s": round(outage_s, 3),
-        }, seed
+        successes = sum(outcome == "ok" for _, _, outcome in load)
+        assert stats["main"]["duration_s"] == round(last - first, 3), seed
+        assert stats["main"]["ok_per_s"] == round(successes / (last - first), 1), seed
 
 
 @pytest.mark.parametrize(
     ("faults", "gap_s", "outage_s"), [(1, 0.999, None), (1, 1, 1), (1, 2, 2), (0, 2, None)]
 )
 def test_a_second_without_success_is_an_outage_in_a_run_with_faults(faults, gap_s, outage_s):
-    stats = judged([op(15), op(15 + gap_s)], [fault("partition", 14, 25)] * faults).stats
+    stats = judged([op(12), op(15, took_s=gap_s)], [fault("partition", 14, 25)] * faults).stats
     assert stats.get("outage_s") == outage_s
 
 

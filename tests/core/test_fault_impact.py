@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+from outage_walk import walk_outage
 from scaling import scaled
 from timed_runs import fault, ns, op, timed_run
 
@@ -15,20 +16,6 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.impact import describe_worst_fault
 
 END = 30
-
-
-def walk_outage(requests, first, last, paused):
-    longest = 0
-    current = 0
-    has_asked = False
-    for second in range(first, last):
-        if any(outcome == "ok" and end == second for _, end, outcome in requests):
-            current = 0
-            has_asked = False
-        has_asked |= any(start <= second < end for start, end, _ in requests)
-        current += has_asked and second not in paused
-        longest = max(longest, current)
-    return longest
 
 
 def count_figures(requests, name, first, last, paused):

@@ -142,7 +142,7 @@ def test_an_outage_is_shown_as_one():
     verdict = Stats().check(run_of(operations, power_cut("n1", 100, 2850)))
     assert checker_lines("stats", verdict, UNICODE)[-1] == (
         f"overlapping operations 0 {UNICODE.dot} "
-        f"availability during faults 0.037 {UNICODE.dot} outage 2.84 s"
+        f"availability during faults 0.037 {UNICODE.dot} outage 2.5 s"
     )
 
 
