@@ -52,7 +52,7 @@ from splitbrain.service.absences import Absence, find_absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.key_failover import KeyFailover
 from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import NS, Outage, Service
 
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"
@@ -162,7 +162,7 @@ class _Judge:
         """A shorter outage is a usual failover, and is not reported."""
         self._traffic_reader = TrafficReader(service)
         self._outage_finder = OutageFinder(service)
-        self._key_judge = KeyJudge(service)
+        self._key_judge = KeyJudge(service, self._outage_finder)
 
     def examine(self, absence: Absence) -> tuple[float | None, Sequence[_Problem]]:
         """Return how many seconds the failover took in an absence, and the problems found in it.
@@ -231,7 +231,7 @@ class _Judge:
         if self._may_have_lost_node:
             return
         for outage in find_unexplained_failures(
-            self._service, absence, in_absence, self._least_outage_ns
+            self._service, self._outage_finder, absence, in_absence, self._least_outage_ns
         ):
             yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _UNEXPLAINED))
 
@@ -252,14 +252,11 @@ class _Judge:
 
         # These writes succeeded, but not at the rest. Present them as an outage of the rest, so
         # that they are reported like the other problems.
-        outage = Outage(
-            kind="write",
-            node=None,
-            rows=writes,
-            period=QuietPeriod(after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns),
-            from_ns=absence.from_ns,
-            length_s=(int(service.started_ns[writes[-1]]) - absence.from_ns) / NS,
-            outlasts_bound=True,
+        outage = self._outage_finder.build_outage(
+            "write",
+            absence,
+            writes,
+            from_ns=from_ns,
             served_again_ns=traffic.takeover_ns,
             chance=0.0,
         )

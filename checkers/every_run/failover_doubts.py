@@ -29,20 +29,25 @@ from typing import NamedTuple
 
 import numpy as np
 
+from splitbrain.checkers.every_run.failover_outages import OutageFinder
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
-from splitbrain.core.value import canonical
+from splitbrain.core.value import Value, canonical
 from splitbrain.service.absences import Absence
 from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
-from splitbrain.service.model import NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import Outage, Service
 
 LEAST_FAILURE_RATE = 0.002
 """The failure rate that is assumed to be usual even if the control groups had no failures."""
 
 
 def find_unexplained_failures(
-    service: Service, absence: Absence, in_absence: Integers, election_ns: float
+    service: Service,
+    finder: OutageFinder,
+    absence: Absence,
+    in_absence: Integers,
+    election_ns: float,
 ) -> Iterator[Outage]:
     """Yield the failures of each kind that went on after the bound.
 
@@ -86,7 +91,15 @@ def find_unexplained_failures(
             usual_rate = _estimate_usual_rate(service, has_failed_alike, is_kind, served_key_rows)
             chance = _estimate_chance(len(suspect_rows), len(attempt_rows), usual_rate)
             if chance <= UNUSUAL_CHANCE:
-                yield _build_outage(service, absence, kind, suspect_rows, chance)
+                yield finder.build_outage(
+                    kind,
+                    absence,
+                    suspect_rows,
+                    from_ns=int(service.started_ns[suspect_rows[0]]),
+                    served_again_ns=None,
+                    chance=chance,
+                    keys=_list_distinct_keys(service, suspect_rows) or None,
+                )
 
 
 def _filter_rows(rows: Integers, mask: Booleans) -> Integers:
@@ -189,20 +202,6 @@ def _estimate_chance(failures: int, attempts: int, rate: float) -> float:
     return math.exp(exponent)
 
 
-def _build_outage(
-    service: Service, absence: Absence, kind: str, rows: Integers, chance: float
-) -> Outage:
+def _list_distinct_keys(service: Service, rows: Integers) -> tuple[Value, ...]:
     keys = {canonical(key): key for row in rows.tolist() for key in service.list_keys(row)}
-    from_ns = int(service.started_ns[rows[0]])
-    return Outage(
-        kind=kind,
-        node=None,
-        rows=rows,
-        period=QuietPeriod("", absence.from_ns, absence.until_ns),
-        from_ns=from_ns,
-        length_s=(int(service.started_ns[rows[-1]]) - from_ns) / NS,
-        outlasts_bound=service.outlasts_bound(rows, from_ns),
-        served_again_ns=None,
-        chance=chance,
-        keys=tuple(keys.values()) or None,
-    )
+    return tuple(keys.values())

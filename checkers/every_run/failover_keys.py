@@ -30,6 +30,7 @@ from functools import cached_property
 
 import numpy as np
 
+from splitbrain.checkers.every_run.failover_outages import OutageFinder
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import INFO_CODE
@@ -44,7 +45,7 @@ from splitbrain.service.key_failover import (
     split_into_series,
 )
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import Outage, Service
 
 
 class KeyJudge:
@@ -54,8 +55,9 @@ class KeyJudge:
     outages, and `find_doubt` decides whether such an outage is proof.
     """
 
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, finder: OutageFinder) -> None:
         self._service = service
+        self._finder = finder
 
     def track_streaks(self, rows: Integers, nodes: Collection[str]) -> KeyFailover:
         """Replay operations into a `KeyFailover`, which tracks the streak of each key.
@@ -124,8 +126,7 @@ class KeyJudge:
         )
 
         for group in single_streaks + long_series:
-            length_ns = max(streak.until_ns for streak in group) - group[0].from_ns
-            if length_ns < least_ns:
+            if max(streak.until_ns for streak in group) < group[0].from_ns + least_ns:
                 continue
             streaks = [streak for streak in group if not self._outlives_absence(streak, absence)]
             if not streaks:
@@ -150,18 +151,13 @@ class KeyJudge:
     def _build_outage(
         self, absence: Absence, tracker: KeyFailover, streaks: Sequence[Streak]
     ) -> Outage:
-        service = self._service
         rows = np.unique([failure.row for streak in streaks for failure in streak.failures])
         kinds = {kind for streak in streaks for kind in streak.kinds}
-        from_ns = int(service.started_ns[rows[0]])
-        return Outage(
-            kind=kinds.pop() if len(kinds) == 1 else None,
-            node=None,
-            rows=rows,
-            period=QuietPeriod("", absence.from_ns, absence.until_ns),
-            from_ns=from_ns,
-            length_s=(int(service.started_ns[rows[-1]]) - from_ns) / NS,
-            outlasts_bound=service.outlasts_bound(rows, from_ns),
+        return self._finder.build_outage(
+            kinds.pop() if len(kinds) == 1 else None,
+            absence,
+            rows,
+            from_ns=int(self._service.started_ns[rows[0]]),
             served_again_ns=streaks[0].served_again_ns,
             chance=min(map(tracker.estimate_chance, streaks)),
             keys=tuple(streak.key for streak in streaks),

@@ -5,9 +5,10 @@ rest's clients are cut into *series* at each answer. With x for a failure and A 
 
     absence begins   x x x x   A A   x   A   x x x x x x   absence ends
 
-The first series counts from the start of the absence, and the last from its own first failure. The
-single failure is too short to be a series. A series is an *outage* if it lasts long enough, and is
-improbable at the failure rate before it. `failover.py` decides whether the system is to blame.
+The recovery bound of the first series counts from the start of the absence, and that of the last
+from its own first failure. The single failure is too short to be a series. A series is an outage if
+it goes on long enough, and is improbable at the failure rate before it. `LoadMeter` measures its
+length, and `failover.py` decides whether the system is to blame.
 
 `in_absence` holds the rows of the history that are examined. The arrays of `Service` have one
 element for each row. Its `shows_outage` marks the failures that no healthy system gives for long.
@@ -23,9 +24,11 @@ import numpy as np
 
 from splitbrain.checkers.every_run.failover_traffic import mask_clients
 from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.load_meter import LoadMeter
+from splitbrain.core.value import Value
 from splitbrain.service.absences import Absence
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import NEVER, NS, Outage, QuietPeriod, Service
+from splitbrain.service.model import NEVER, Outage, QuietPeriod, Service
 
 
 class _FailureSeries(NamedTuple):
@@ -42,12 +45,41 @@ class OutageFinder:
 
     def __init__(self, service: Service) -> None:
         self._service = service
+        self._meter = LoadMeter(service.evidence)
+
+    def build_outage(
+        self,
+        kind: str | None,
+        absence: Absence,
+        rows: Integers,
+        *,
+        from_ns: int,
+        served_again_ns: int | None,
+        chance: float,
+        keys: tuple[Value, ...] | None = None,
+    ) -> Outage:
+        """Return the outage of some failures. from_ns: when its recovery bound begins."""
+        return Outage(
+            kind=kind,
+            node=None,
+            rows=rows,
+            # The time in which the system had to serve. Elsewhere that is a time without faults,
+            # hence the name of the type.
+            period=QuietPeriod(after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns),
+            from_ns=from_ns,
+            length_s=self._meter.measure_outage_s(rows, served_again_ns or NEVER),
+            outlasts_bound=self._service.outlasts_bound(rows, from_ns),
+            served_again_ns=served_again_ns,
+            chance=chance,
+            keys=keys,
+        )
 
     def find_outages(
         self, kind: str | None, absence: Absence, in_absence: Integers, *, least_ns: float
     ) -> Iterator[Outage]:
-        """Yield the series of failures at the rest that last `least_ns`, and are not by chance.
+        """Yield the series of failures at the rest that are not by chance.
 
+        least_ns: how long after its start a series must still have had a new failure.
         kind: None for all operations. A kind that had not worked before the absence is skipped.
         """
         service = self._service
@@ -81,25 +113,16 @@ class OutageFinder:
                 from_ns = absence.from_ns
                 max_chance = UNUSUAL_CHANCE
 
-            length_ns = int(service.started_ns[rows[-1]]) - from_ns
-            if length_ns < least_ns:
+            if service.started_ns[rows[-1]] < from_ns + least_ns:
                 continue
             # How likely so many failures in a row are, going by the operations before them.
             chance = service.estimate_chance(len(rows), answered, failed, from_ns)
             if chance <= max_chance:
-                yield Outage(
-                    kind=kind,
-                    node=None,
-                    rows=rows,
-                    # The time in which the system had to serve. Elsewhere that is a time without
-                    # faults, hence the name of the type.
-                    period=QuietPeriod(
-                        after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns
-                    ),
+                yield self.build_outage(
+                    kind,
+                    absence,
+                    rows,
                     from_ns=from_ns,
-                    length_s=length_ns / NS,
-                    # Whether attempts kept failing after the recovery bound.
-                    outlasts_bound=service.outlasts_bound(rows, from_ns),
                     served_again_ns=series.next_answer_ns,
                     chance=chance,
                 )

@@ -234,7 +234,7 @@ class ServiceWatch:
     """All operations that began and succeeded while faults were active."""
     longest_write_gap_s: float = 0.0
     """The longest gap between two successful writes, among the gaps that ended after the latest
-    fault began."""
+    fault began. It only paces faults, and is no outage: it includes time in which nobody wrote."""
     calm: CalmService = field(default_factory=CalmService)
 
     # The position in the journal.

@@ -74,7 +74,7 @@ def test_the_specimen():
     (anomaly,) = judged().anomalies
     assert anomaly.name == "no-failover"
     assert anomaly.explanation.startswith(
-        "no operation succeeded at n2, n3 for 8.5 s while only n1 was away (kill-20), which the "
+        "no operation succeeded at n2, n3 for 8.0 s while only n1 was away (kill-20), which the "
         "system declares that it tolerates; 36 were tried; the recovery bound is 5 s"
     )
     assert {it.node for it in anomaly.operations} <= {"n2", "n3"}
@@ -132,6 +132,14 @@ def test_a_node_that_returns_as_the_leader_fails_must_help_after_two_bounds(agai
     faults = [fault("pause", 5, 15, ["n2"]), fault("kill", 14, END)]
     verdict = judged(faults, lambda at, *_: "fail" if 14 <= at < END else "ok", again=again)
     assert [it.name for it in verdict.anomalies] == ["no-failover"] * again
+
+
+def test_the_time_before_clients_ask_is_no_outage_but_counts_towards_the_bound():
+    def outcome(at, f, node):
+        return None if BEGIN <= at < END - 2 else stands_still(at, f, node)
+
+    (anomaly,) = judged(outcome=outcome).anomalies
+    assert " for 1.0 s " in anomaly.explanation
 
 
 @pytest.mark.parametrize("case", [{"tolerates": None}, {"faults": [fault("kill", BEGIN, 25)]}])
