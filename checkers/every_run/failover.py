@@ -27,10 +27,10 @@ element for each row.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from operator import itemgetter
 
 from splitbrain.checkers.every_run.failover_doubts import find_unexplained_failures
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
@@ -46,7 +46,7 @@ from splitbrain.core.episode import failover_s
 from splitbrain.core.facts import Facts
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
-from splitbrain.core.value import canonical
+from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, find_absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
@@ -57,8 +57,14 @@ from splitbrain.service.model import NS, Outage, Service
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"
 """The figure for the longest outage during a fault that was no proof against the system."""
-WHILE_ONLY = "while only"
-"""Hunts recognise the warning about such an outage by these words."""
+FAILOVER_PROBLEM = "failover_problem"
+"""The figure that has the warning or reason about that outage, under one of these three names."""
+UNDECLARED_TOLERATES = "undeclared-tolerates"
+"""A warning: the system does not declare that the rest must serve."""
+UNPROVED_FAILOVER = "unproved-failover"
+"""A warning: the outage has another excuse."""
+UNDECIDED_FAILOVER = "undecided-failover"
+"""The reason why the run is unknown."""
 _OTHER_MEMBERS = "the members had been changed, so these nodes may not have been a quorum"
 _ONLY_ISOLATED = (
     "their clients still wrote to an isolated node, and no other primary was seen: if the system "
@@ -68,7 +74,7 @@ _UNEXPLAINED = (
     "that was after the recovery bound, but is no proof: declare the operation, let the client "
     "return `Fail` or `Info` for errors, and use each key for longer"
 )
-DECLARE_TOLERATES = (
+_DECLARE_TOLERATES = (
     'if the system is replicated to survive that, declare `tolerates = "minority"` to have it '
     "checked; if not, `tolerates = 0`"
 )
@@ -91,6 +97,14 @@ class _Problem:
             return False
         rule, _ = self.doubt
         return rule is Rule.OUTAGE_AT_END
+
+    @property
+    def name(self) -> str:
+        """The name by which hunts recognise a problem that has a doubt."""
+        if not self.only_warns:
+            return UNDECIDED_FAILOVER
+        has_declared = self.absence.is_tolerance_declared or self.absence.have_members_changed
+        return UNPROVED_FAILOVER if has_declared else UNDECLARED_TOLERATES
 
 
 def judge_failovers(service: Service) -> Iterator[Verdict]:
@@ -127,25 +141,34 @@ def judge_failovers(service: Service) -> Iterator[Verdict]:
         yield _report_worst(service, problems)
 
 
-def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
-    """Return the verdict on the worst outage.
+def _rank(problem: _Problem) -> tuple[bool, float]:
+    """Return a key that is highest for the worst outage.
 
     That is the first outage for which the system is to blame. If there is none, it is the longest
     one that makes the run unknown, or else the longest one that causes a warning.
     """
-    verdicts = []
-    for problem in problems:
-        if problem.doubt is None:
-            return invalid([_build_anomaly(service, problem.absence, problem.outage)])
+    return not problem.only_warns, math.inf if problem.doubt is None else problem.outage.length_s
 
-        rule, reason = problem.doubt
-        length_s = round(problem.outage.length_s, 3)
-        text = f"{_write_headline(problem.absence, problem.outage)}; {reason}"
-        rank = (rule is Rule.UNPROVED_OUTAGE, length_s)
-        verdicts.append((rank, rule.apply(figures(**{FAILOVER_OUTAGE: length_s}), text)))
 
-    _, worst = max(verdicts, key=itemgetter(0))
-    return worst
+def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
+    """Return the verdict on the worst outage."""
+    worst = max(problems, key=_rank)
+    if worst.doubt is None:
+        return invalid([_build_anomaly(service, worst.absence, worst.outage)])
+
+    rule, reason = worst.doubt
+    text = f"{_write_headline(worst.absence, worst.outage)}; {reason}"
+    stats: dict[str, Value] = {
+        FAILOVER_OUTAGE: round(worst.outage.length_s, 3),
+        FAILOVER_PROBLEM: {worst.name: text},
+    }
+    return rule.apply(figures(**stats), text)
+
+
+def read_failover_problem(verdict: Verdict) -> dict[str, str]:
+    """Return the figure `FAILOVER_PROBLEM` of a verdict, which is empty if there was none."""
+    problem = verdict.stats.get(FAILOVER_PROBLEM)
+    return {name: str(text) for name, text in problem.items()} if isinstance(problem, dict) else {}
 
 
 class _Judge:
@@ -266,7 +289,7 @@ class _Judge:
         """Return why an outage is no proof against the system."""
         service = self._service
         if not absence.is_tolerance_declared:
-            return _OTHER_MEMBERS if absence.have_members_changed else DECLARE_TOLERATES
+            return _OTHER_MEMBERS if absence.have_members_changed else _DECLARE_TOLERATES
         if not outage.outlasts_bound:
             return f"the fault was too short to test the recovery bound of {service.bound_s:g} s"
 
@@ -305,7 +328,7 @@ def _write_headline(absence: Absence, outage: Outage) -> str:
             place = f"on {1 + len(others):,} keys in turn ({canonical(key)}, ...) {place}"
     return (
         f"no {outage.kind or 'operation'} succeeded {place} for "
-        f"{outage.length_s:.1f} s {WHILE_ONLY} {', '.join(sorted(absence.away))} "
+        f"{outage.length_s:.1f} s while only {', '.join(sorted(absence.away))} "
         f"{'was' if len(absence.away) == 1 else 'were'} away ({', '.join(absence.faults)})"
     )
 

@@ -243,6 +243,8 @@ class RunResult:
     """Remarks, such as what was dropped, or what was assumed about a file."""
     warnings: tuple[str, ...] = ()
     """What limits the run even if it is valid, such as missed faults."""
+    warning_names: Mapping[str, str] = field(default_factory=dict)
+    """The name of each warning about the user's code, by its text. No rule gives these."""
     trace_hash: str | None = None
     """A hash of the journal and all traces, on clusters where equal seeds give equal runs."""
     minimal: tuple[MinimalHistory, ...] = ()

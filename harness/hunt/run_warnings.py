@@ -1,8 +1,7 @@
 """Gathers the warnings and rare errors of a hunt's runs, since nobody opens a valid run.
 
 Each warning gets a name, which decides its place in the hunt's report. Usually that is the name of
-the rule that gave it. A warning without a rule is only a text, and is recognised by a phrase that
-is imported from the module that writes it.
+the rule that gave it. The others are named by the module that writes them.
 """
 
 from __future__ import annotations
@@ -10,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.every_run.failover import DECLARE_TOLERATES, FAILOVER_OUTAGE, WHILE_ONLY
+from splitbrain.checkers.every_run.failover import (
+    UNDECLARED_TOLERATES,
+    UNPROVED_FAILOVER,
+    read_failover_problem,
+)
 from splitbrain.checkers.every_run.log_messages import normalise_message
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
-from splitbrain.service.raising_clients import MOSTLY_RAISED
 from splitbrain.store.summary_file import RARE_ERROR, WarningGroup
-from splitbrain.verdicts.warnings import PROVED_NOTHING, RETURNED_FALSE
+from splitbrain.verdicts.warnings import FALSE_FOR_REFUSAL, RAISING_CLIENT, UNPROVED_NEMESIS
 
 _REPEATED_RULES = (
     Rule.REPORTED_DAMAGE,
@@ -34,28 +36,17 @@ _REPEATED_RULES = (
 )
 """The rules whose warnings a hunt repeats, the gravest first. Most others only say that one run
 tested little, which the next makes up for."""
-_UNCHECKED_OUTAGE = "undeclared-tolerates"
-"""Healthy nodes did not serve during a fault, but the system does not declare that they must."""
-_UNPROVED_FAILOVER = "unproved-failover"
-"""Any other such outage that was no proof against the system."""
-_PHRASES_BY_NAME = {
-    _UNCHECKED_OUTAGE: DECLARE_TOLERATES,
-    "raising-client": MOSTLY_RAISED,
-    "unproved-nemesis": PROVED_NOTHING,
-    "false-for-refusal": RETURNED_FALSE,
-}
-"""The warnings about the user's code, each with the phrase by which it is recognised."""
-_NAMES_BY_IMPORTANCE = dict.fromkeys(
-    (
-        _UNCHECKED_OUTAGE,
-        _UNPROVED_FAILOVER,
-        *map(str, _REPEATED_RULES),
-        *_PHRASES_BY_NAME,
-        RARE_ERROR,
-    )
+_NAMES_BY_IMPORTANCE = (
+    UNDECLARED_TOLERATES,
+    UNPROVED_FAILOVER,
+    *map(str, _REPEATED_RULES),
+    RAISING_CLIENT,
+    UNPROVED_NEMESIS,
+    FALSE_FOR_REFUSAL,
+    RARE_ERROR,
 )
-"""The names of all warnings, as an ordered set. The most important come first, because the report
-may not have room for all. A name that is listed twice keeps its first position."""
+"""The names of all warnings. The most important come first, because the report may not have room
+for all."""
 MOST_TEXTS = 50
 """The most distinct texts that are kept under one name. Without a limit, warnings that quote random
 text would add a new group each time."""
@@ -100,20 +91,11 @@ class RunWarnings:
 
 def _find_warnings(run: RunResult) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of each warning of a run that a hunt should repeat."""
-    for name, phrase in _PHRASES_BY_NAME.items():
-        yield from ((name, text) for text in run.warnings if phrase in text)
+    yield from ((name, text) for text, name in run.warning_names.items())
 
     for verdict in run.verdicts.values():
-        for record in verdict.rules:
-            if record.rule in _NAMES_BY_IMPORTANCE:
-                yield record.rule, record.text
-
-        # Warnings about an outage during a failover have no rule either, and are recognised by the
-        # phrase `WHILE_ONLY`. Those that also ask the user to declare `tolerates` were already
-        # yielded above.
-        if FAILOVER_OUTAGE in verdict.stats:
-            for text in verdict.warnings:
-                if WHILE_ONLY in text and DECLARE_TOLERATES not in text:
-                    yield _UNPROVED_FAILOVER, text
+        named_texts = [(record.rule, record.text) for record in verdict.rules]
+        named_texts += read_failover_problem(verdict).items()
+        yield from ((name, text) for name, text in named_texts if name in _NAMES_BY_IMPORTANCE)
         if isinstance(errors := verdict.stats.get("rare_errors"), dict):
             yield from ((RARE_ERROR, text) for text in errors)

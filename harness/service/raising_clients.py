@@ -15,7 +15,6 @@ from splitbrain.plugins.client_exceptions import BACKGROUND, FILE, recorded_kind
 from splitbrain.service.model import select_client_bugs
 from splitbrain.service.operation_errors import most_frequent_error, select_undisturbed
 
-MOSTLY_RAISED = "raised an exception without any fault"
 LEAST_OPERATIONS = 3
 """One or two exceptions do not show what an operation mostly does."""
 
@@ -63,7 +62,7 @@ def find_mostly_raising(history: History, evidence: Evidence) -> Iterator[tuple[
         if len(locations) == 1 and locations[0] and locations[0] not in error:
             example += f" ({locations[0]})"
         share = f"{count:,} of {total:,} {f} operations"
-        yield f"{share} {MOSTLY_RAISED}: {example}; see {FILE}", raised
+        yield f"{share} raised an exception without any fault: {example}; see {FILE}", raised
 
 
 def faults_explain_exceptions(evidence: Evidence) -> bool:

@@ -71,11 +71,12 @@ def judge_run(case: Case, checkers: Sequence[Checker] = ()) -> RunResult:
     if evidence.phases is None:  # a history file
         return result
     from splitbrain.verdicts.retries import warn_of_client_retries  # noqa: PLC0415 - slow to import
-    from splitbrain.verdicts.warnings import list_warnings  # noqa: PLC0415
+    from splitbrain.verdicts.warnings import list_warnings, name_warnings  # noqa: PLC0415
 
     return replace(
         result,
         warnings=(*list_warnings(evidence, verdicts.values()), *warn_of_client_retries(result)),
+        warning_names=name_warnings(evidence),
         known_findings=match_known_findings(case.plan, verdicts, evidence),
     )
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from splitbrain.checkers.every_run.failover import WHILE_ONLY
+from splitbrain.checkers.every_run.failover import UNDECIDED_FAILOVER, read_failover_problem
 from splitbrain.core.facts import Facts
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import RunResult
@@ -47,10 +47,8 @@ def undecided_outage(result: RunResult) -> UndecidedOutage | None:
     # Nothing is undecided if the outage is proved, or if the client did not fit the workload.
     if recovery is None or recovery.anomalies or explain_unfit_client(result.verdicts):
         return None
-    for reason in recovery.reasons:
-        # These words mark an outage during a fault, as in "... while only n1 was away".
-        if WHILE_ONLY in reason:
-            return UndecidedOutage(reason, is_over=False)
+    if reason := read_failover_problem(recovery).get(UNDECIDED_FAILOVER):
+        return UndecidedOutage(reason, is_over=False)
     return _find_outage_at_end(result, recovery)
 
 

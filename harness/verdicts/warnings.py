@@ -22,8 +22,10 @@ from splitbrain.service.model import select_client_bugs
 from splitbrain.service.operation_errors import most_frequent_error
 from splitbrain.service.raising_clients import find_mostly_raising
 
-PROVED_NOTHING = "proved none of its faults"
-RETURNED_FALSE = "returned Ok(False), which counts as applied"
+RAISING_CLIENT = "raising-client"
+UNPROVED_NEMESIS = "unproved-nemesis"
+FALSE_FOR_REFUSAL = "false-for-refusal"
+"""The names of the warnings about the user's code, by which hunts recognise them."""
 MANY_UNKNOWN = 10
 UNKNOWN_SHARE = 0.05
 """Unknown outcomes before the first fault get a warning if they reach this count and this share."""
@@ -38,6 +40,16 @@ def list_warnings(evidence: Evidence, verdicts: Iterable[Verdict] = ()) -> tuple
         *_list_run_warnings(evidence),
         *(line for verdict in verdicts for line in verdict.warnings),
     )
+
+
+def name_warnings(evidence: Evidence) -> dict[str, str]:
+    """Return the name of each warning about the user's code, by its line in `list_warnings`."""
+    names = dict.fromkeys(_warn_of_unproved_nemeses(evidence), UNPROVED_NEMESIS)
+    history = evidence.history
+    if history is not None:
+        names |= dict.fromkeys(_warn_of_false_results(history, evidence), FALSE_FOR_REFUSAL)
+        names |= {text: RAISING_CLIENT for text, _ in find_mostly_raising(history, evidence)}
+    return names
 
 
 def settling_warning(evidence: Evidence) -> str | None:
@@ -117,8 +129,8 @@ def _warn_of_false_results(history: History, evidence: Evidence) -> Iterator[str
         returned_false = history.take(ok & is_false)
         if any("false" not in canonical(operation.argument) for operation in returned_false):
             yield (
-                f"the client's {f} {RETURNED_FALSE} and can cause false anomalies: "
-                "if the system refused it, return Ok(applied=False)"
+                f"the client's {f} returned Ok(False), which counts as applied and can cause "
+                "false anomalies: if the system refused it, return Ok(applied=False)"
             )
 
 
@@ -128,7 +140,7 @@ def _warn_of_unproved_nemeses(evidence: Evidence) -> Iterator[str]:
     proving = {life.kind for life in injected if life.proof != NO_PROOF}
     for kind in sorted({life.kind for life in injected} - proving):
         yield (
-            f"the nemesis {kind!r} {PROVED_NOTHING}, so they may have had no effect: "
+            f"the nemesis {kind!r} proved none of its faults, so they may have had no effect: "
             "let `inject` check the effect and return what it saw"
         )
 

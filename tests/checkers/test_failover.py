@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from dataclasses import replace
 from itertools import combinations, permutations
 from types import SimpleNamespace
 
@@ -11,8 +12,10 @@ import msgspec
 import pytest
 from timed_runs import NODES, fault, ns, op, timed_run
 
+from splitbrain.checkers.every_run import failover
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.errors import ContractError
+from splitbrain.core.history import History
 from splitbrain.core.quorum import QUORUM, Quorum, build_failure_limits
 from splitbrain.core.roles import Role
 from splitbrain.core.rules import Rule
@@ -20,6 +23,7 @@ from splitbrain.hunt.doubts import has_uncounted_outage
 from splitbrain.hunt.run_warnings import RunWarnings
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.verdicts import overload
+from splitbrain.verdicts.undecided import undecided_outage
 
 BOUND, BEGIN, END = 5, 20, 29
 KILL = fault("kill", BEGIN, END)
@@ -142,15 +146,39 @@ def test_the_time_before_clients_ask_is_no_outage_but_counts_towards_the_bound()
     assert " for 1.0 s " in anomaly.explanation
 
 
-@pytest.mark.parametrize("case", [{"tolerates": None}, {"faults": [fault("kill", BEGIN, 25)]}])
-def test_a_hunt_shows_and_counts_an_outage_that_is_no_accusation(case):
+@pytest.fixture
+def reworded(monkeypatch):
+    monkeypatch.setattr(failover, "_write_headline", lambda *_: "it stood still")
+    monkeypatch.setattr(failover, "_DECLARE_TOLERATES", "say what it survives")
+
+
+@pytest.mark.parametrize(
+    ("case", "name"),
+    [
+        ({"tolerates": None}, "undeclared-tolerates"),
+        ({"faults": [fault("kill", BEGIN, 25)]}, "unproved-failover"),
+    ],
+)
+def test_a_hunt_shows_and_counts_an_outage_that_is_no_accusation(reworded, case, name):
     verdict, warnings = judged(**case), RunWarnings()
-    run = SimpleNamespace(warnings=verdict.warnings, verdicts={"recovery": verdict})
+    run = SimpleNamespace(warning_names={}, verdicts={"recovery": verdict})
     assert has_uncounted_outage(TrialResult(plan=None, status=verdict.status, run=run))
 
     warnings.record_run(run, 1, None)
     (group,) = warnings.groups()
-    assert group.text.startswith("no operation succeeded at n2, n3")
+    assert (group.rule, (group.text,)) == (name, verdict.warnings)
+
+
+def test_a_hunt_repeats_an_unproved_failover_however_it_is_worded(reworded):
+    evidence = run_of([cut(around("n1"))], lambda at, f, node: None if node == "n1" else "ok")
+    # The clients of n2 and n3 stay with n1 while it is cut off.
+    served_by_n1 = History.of(replace(operation, node="n1") for operation in evidence.history)
+    verdict, warnings = Recovery().check(replace(evidence, history=served_by_n1)), RunWarnings()
+    run = SimpleNamespace(warning_names={}, verdicts={"recovery": verdict})
+    assert undecided_outage(run).reason.startswith("it stood still; their clients still wrote")
+
+    warnings.record_run(run, 1, None)
+    assert not warnings.groups()
 
 
 @pytest.mark.parametrize(("node", "is_judged"), [("n1", True), ("n2", False)])

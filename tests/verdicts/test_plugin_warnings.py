@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
+from timed_runs import op as timed_op
+from timed_runs import timed_run
 
 from splitbrain import Evidence, Load, Nemesis, Workload, op
 from splitbrain.core.literal_history import literal_history
@@ -12,7 +15,9 @@ from splitbrain.generators import simulate
 from splitbrain.hunt.run_warnings import RunWarnings
 from splitbrain.plugins import adapter
 from splitbrain.pytest_plugin import Checked
+from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.check import show_path
+from splitbrain.verdicts.judge import judge_run
 from splitbrain.verdicts.warnings import list_warnings
 from splitbrain.workloads.adapter import WorkloadAdapter
 from splitbrain.workloads.register import Register
@@ -51,10 +56,30 @@ def test_a_nemesis_that_proves_nothing(splitbrain, proof, warns):
         def inject(self, testbed, resolved):
             return proof
 
-    result, of_hunt = splitbrain.run(**SHORT, nemesis=Own).result, RunWarnings()
+    result = splitbrain.run(**SHORT, nemesis=Own).result
     assert any("proved none of its faults" in line for line in result.warnings) == warns
-    of_hunt.record_run(result.bare(), 1, None)
-    assert [group.rule for group in of_hunt.groups()] == ["unproved-nemesis"] * warns
+    assert name_for_hunt(result) == ["unproved-nemesis"] * warns
+
+
+def name_for_hunt(result):
+    warnings = RunWarnings()
+    warnings.record_run(result.bare(), 1, None)
+    return [group.rule for group in warnings.groups()]
+
+
+@pytest.mark.parametrize(
+    ("writer", "warning", "name"),
+    [
+        ("_warn_of_false_results", "reworded", "false-for-refusal"),
+        ("_warn_of_unproved_nemeses", "reworded", "unproved-nemesis"),
+        ("find_mostly_raising", ("reworded", False), "raising-client"),
+    ],
+)
+def test_a_hunt_names_a_warning_however_it_is_worded(monkeypatch, writer, warning, name):
+    monkeypatch.setattr(f"splitbrain.verdicts.warnings.{writer}", lambda *_: [warning])
+    result = judge_run(Case(label="", path=Path(), evidence=timed_run([timed_op(1)])))
+    assert result.warnings == ("reworded",)
+    assert name_for_hunt(result) == [name]
 
 
 async def process(self, client):
