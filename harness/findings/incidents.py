@@ -61,6 +61,8 @@ class Incident:
     """The user's reason, if that finding is an accepted one."""
     known_finding: MatchedFinding | None = None
     """What the catalogue says about that finding, if it is a known one."""
+    is_refused: bool = False
+    """Whether the run was refused, or its daemons did not start."""
 
     @property
     def signature(self) -> str | None:
@@ -85,7 +87,10 @@ def split_into_incidents(
     """Return the incidents of a run. Each of its anomalies belongs to one."""
     # A run that could not be carried out is described by its errors instead of by anomalies.
     if has_run_error(run):
-        return tuple(Incident(symptoms=(Symptom(*failure),)) for failure in list_failures(run))
+        return tuple(
+            Incident(symptoms=(Symptom(*failure),), is_refused=run.refused)
+            for failure in list_failures(run)
+        )
     if not group_by_symptom(run.verdicts):
         return ()
 

@@ -49,7 +49,6 @@ from splitbrain.coverage.summary import Tested
 from splitbrain.coverage.unusual_lines import log_forms
 from splitbrain.findings.earlier import EarlierFinding
 from splitbrain.findings.failures import (
-    NOT_RUN,
     UnknownReason,
     group_seeds_by_reason,
 )
@@ -231,18 +230,18 @@ class Hunt(Search):
         """The exit code, by the first of these cases that applies.
 
         - `FAILED`: the harness itself failed. Lost workers only cast doubt on the result.
-        - `BAD_USAGE`: a run did not start (`NOT_RUN`), or there is a `mistake` and no finding.
+        - `BAD_USAGE`: a run did not start, or there is a `mistake` and no finding.
         - `INVALID`: there is a finding that the user has not accepted.
         - `UNKNOWN`: the hunt proves too little.
         - `VALID`: otherwise.
         """
         harness_errors = [
-            finding.symptoms[0].anomaly for finding in self.findings if finding.is_harness_error
+            finding.example.incident for finding in self.findings if finding.is_harness_error
         ]
         if self.error and not self.has_lost_workers:
             return FAILED
         if harness_errors:
-            are_all_failed_starts = all(error.startswith(NOT_RUN) for error in harness_errors)
+            are_all_failed_starts = all(error.is_refused for error in harness_errors)
             return BAD_USAGE if are_all_failed_starts else FAILED
         if self.mistake and not self.failures:
             return BAD_USAGE

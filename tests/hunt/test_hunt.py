@@ -14,6 +14,7 @@ from rich.console import Console
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.findings import Symptom, Tally
 from splitbrain.core.rules import Rule
@@ -27,7 +28,7 @@ from splitbrain.findings.earlier import (
     write_earlier_finding,
 )
 from splitbrain.findings.failures import UnknownReason
-from splitbrain.findings.incidents import Incident
+from splitbrain.findings.incidents import Incident, split_into_incidents
 from splitbrain.findings.stored_failure import StoredFailure
 from splitbrain.hunt.branches import Branches
 from splitbrain.hunt.experiments import SHRINK_SHARE
@@ -41,6 +42,8 @@ from splitbrain.report.terminal.many_runs import show_many_runs
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.shrinking.recheck import Presence, Recheck
 from splitbrain.store.summary_file import SummaryFile
+from splitbrain.verdicts.case import Case
+from splitbrain.verdicts.judge import judge_run
 from splitbrain.web.summary_page import campaign_page
 
 PLAN = Plan(system="raft", workload="register", cluster="sim", node_count=3, time_limit_s=3.0)
@@ -150,7 +153,6 @@ def test_a_run_that_outlasts_the_hunt_is_stopped_and_not_counted(tmp_path, monke
         ([tried(1), tried(2, status=Status.UNKNOWN)], VALID),
         ([tried(1), tried(2, STALE)], INVALID),
         ([tried(1, STALE), tried(2, Failure("", "the harness failed: oh"))], FAILED),
-        ([tried(1, Failure("", "not run: n1: the daemon kv ended at once"))], BAD_USAGE),
         ([tried(1), tried(2, interrupted=True)], UNKNOWN),
     ],
 )
@@ -158,6 +160,17 @@ def test_exit_code_of_a_hunt(tmp_path, runs, code):
     found = begun(tmp_path)
     for run in runs:
         found.record_run(run)
+    assert found.exit_code == code
+
+
+@pytest.mark.parametrize(("is_refused", "code"), [(True, BAD_USAGE), (False, FAILED)])
+def test_the_exit_code_does_not_depend_on_the_words_of_an_error(tmp_path, is_refused, code):
+    case = Case(label="", path=tmp_path, evidence=Evidence(), failure="oh", refused=is_refused)
+    (incident,) = split_into_incidents(judge_run(case))
+    reworded = replace(incident, symptoms=(Symptom("", "it never began"),))
+
+    found = begun(tmp_path)
+    found.record_run(replace(tried(1, Failure("", "it never began")), incidents=(reworded,)))
     assert found.exit_code == code
 
 
