@@ -45,7 +45,7 @@ from splitbrain.checkers.protocols.raft_traces.trace import (
     records_of,
 )
 from splitbrain.checkers.shared.checker import DataclassChecker
-from splitbrain.core.evidence import Evidence, Need, Trace
+from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict, unknown
 
@@ -356,30 +356,26 @@ def _check_forgotten(
         )
 
 
-def _describe_gaps(trace: Trace, replay_gaps: Sequence[str]) -> Iterator[str]:
+def _describe_gaps(reading: Reading, findings: RaftFindings) -> Iterator[str]:
     """Describe the gaps noted when a trace was loaded, and those that its replay found."""
     consequence = "log matching, leader completeness and state-machine safety cannot be checked"
-    load_gaps = list(trace.gaps)
-    if not trace.records and not load_gaps:
+    load_gaps = list(reading.trace.gaps)
+    if not reading.trace.records and not load_gaps:
         load_gaps = ["its trace is empty"]
 
     for gap in load_gaps:
         yield f"{gap}; {consequence}"
-    for gap in replay_gaps:
-        # If loading noted gaps, they include the wrong sequence numbers and have stated the
-        # consequence. Repeat neither.
-        is_wrong_sequence_number = "was due" in gap
-        if not load_gaps:
-            yield f"{gap}; {consequence}"
-        elif not is_wrong_sequence_number:
-            yield gap
+    # If loading noted gaps, they include the wrong sequence numbers and have stated the
+    # consequence. Repeat neither.
+    for gap in findings.gaps_of(reading.node, with_misnumbered=not load_gaps):
+        yield gap if load_gaps else f"{gap}; {consequence}"
 
 
 def _make_verdict(
     traces: Sequence[Reading], untraced: Mapping[str, str], findings: RaftFindings, commits: Commits
 ) -> Verdict:
     for reading in traces:
-        gaps = _describe_gaps(reading.trace, findings.gaps_of(reading.node))
+        gaps = _describe_gaps(reading, findings)
         findings.reasons += [f"the trace of {reading.node}: {gap}" for gap in gaps]
     findings.reasons += [f"{node} {part}, but left no trace" for node, part in untraced.items()]
 

@@ -177,6 +177,11 @@ def test_duplicate_record_is_not_second_leader():
     assert verdict.status is Status.UNKNOWN
     assert "was due" in verdict.reasons[0]
 
+    noted = Trace(node="n1", records=tuple(records), gaps=("a record is repeated",))
+    reasons = check(traces | {"n1": noted}).reasons
+    assert "a record is repeated" in reasons[0]
+    assert not any("was due" in reason for reason in reasons)
+
 
 def test_trace_collected_twice_creates_no_anomalies():
     traces = load("clean")

@@ -118,7 +118,7 @@ class Replica:
 
     def take(self, step: Step) -> None:
         if isinstance(step, Gap):
-            self._add_gap(step.what, step.position)
+            self._add_gap(step)
             if step.restarted:
                 self.commit_record = self.applied_record = None
             return
@@ -131,8 +131,8 @@ class Replica:
         if check is not None:
             check(step)
 
-    def _add_gap(self, text: str, position: str) -> None:
-        self.findings.add_gap(self.node, text, position)
+    def _add_gap(self, gap: Gap) -> None:
+        self.findings.add_gap(self.node, gap)
         self.log = Log(whole=False)
         self.log_before_restart = Log(whole=False)
         self.configs.clear()
@@ -143,7 +143,7 @@ class Replica:
         self.is_commit_unknown = True
 
     def _add_contradiction(self, text: str, record: Record) -> None:
-        self._add_gap(f"contradicts itself: {text}", position_of(record))
+        self._add_gap(Gap(f"contradicts itself: {text}", position_of(record)))
 
     def _check_term(self, record: Record, event: str) -> None:
         """Check that the term of a node never decreases.

@@ -93,8 +93,8 @@ def _quote(value: object) -> str:
 
 def _explain_stray(
     record: Record, node: str, next_seq: int, finished: Collection[object]
-) -> str | None:
-    """Return why a record does not belong at its position in the trace of a node, or None.
+) -> Gap | None:
+    """Return a gap that says why a record does not belong at its position in a node's trace.
 
     next_seq: the next expected number in its boot.
     finished: the boots before the current one.
@@ -103,14 +103,16 @@ def _explain_stray(
     seq = record.get("seq")
     author = record.get("node", node)
     if author != node:
-        return f"a record of node {_quote(author)}"
+        return Gap(f"a record of node {_quote(author)}")
     if not isinstance(boot, str):
-        return f"a record has the boot {_quote(boot)}"
+        return Gap(f"a record has the boot {_quote(boot)}")
     if type(seq) is not int or seq < 0:
-        return f"boot {boot}: a record has the seq {_quote(seq)}"
+        return Gap(f"boot {boot}: a record has the seq {_quote(seq)}")
     if boot in finished:
-        return f"boot {boot}: record {seq} after another boot began"
-    return f"boot {boot}: record {seq} where {next_seq} was due" if seq < next_seq else None
+        return Gap(f"boot {boot}: record {seq} after another boot began")
+    if seq < next_seq:
+        return Gap(f"boot {boot}: record {seq} where {next_seq} was due", is_misnumbered=True)
+    return None
 
 
 @dataclass(slots=True)
@@ -187,6 +189,8 @@ class Gap:
     """Where the unusable record is in the trace."""
     restarted: bool = False
     """Whether the node restarted there."""
+    is_misnumbered: bool = False
+    """Whether it shows as a wrong sequence number, which loading the trace may have noted too."""
 
 
 Step = Record | Gap
@@ -294,10 +298,10 @@ def _read_steps(trace: Trace) -> Iterator[Step]:
         is_next_in_boot = not is_new_boot and type(seq) is int and seq == next_seq
         if not is_next_in_boot or record.get("node") != trace.node:
             expected_seq = 0 if is_new_boot else next_seq
-            stray_reason = _explain_stray(record, trace.node, expected_seq, finished_boots)
-            if stray_reason is not None:
+            stray_gap = _explain_stray(record, trace.node, expected_seq, finished_boots)
+            if stray_gap is not None:
                 if not follows_stray:  # consecutive stray records make a single gap
-                    yield Gap(stray_reason)
+                    yield stray_gap
                 follows_stray = True
                 continue
 
@@ -321,7 +325,11 @@ def _find_gap_before(record: Record, expected_seq: int, *, is_new_boot: bool) ->
     boot = record["boot"]
     seq = record["seq"]
     if seq != expected_seq:
-        return Gap(f"boot {boot}: record {seq} where {expected_seq} was due", restarted=is_new_boot)
+        return Gap(
+            f"boot {boot}: record {seq} where {expected_seq} was due",
+            restarted=is_new_boot,
+            is_misnumbered=True,
+        )
     if is_new_boot and record.get("event") != "boot":
         return Gap(f"boot {boot} does not begin with its boot record", restarted=True)
     return None
@@ -370,7 +378,7 @@ def find_untraced(readings: Sequence[Reading]) -> dict[str, str]:
 class RaftFindings(AnomalyCollector):
     """The anomalies found so far, and the gaps in the traces."""
 
-    gaps: dict[tuple[str, str], tuple[str, int]] = field(default_factory=dict)
+    gaps: dict[tuple[str, str, bool], tuple[str, int]] = field(default_factory=dict)
     """By node and problem, where it first occurred, and how often."""
 
     def shows(self, name: str) -> bool:
@@ -380,16 +388,17 @@ class RaftFindings(AnomalyCollector):
         """
         return self.counts[name] < PROOFS_SHOWN
 
-    def add_gap(self, node: str, what: str, position: str = "") -> None:
-        first, count = self.gaps.get((node, what), (position, 0))
-        self.gaps[node, what] = first, count + 1
+    def add_gap(self, node: str, gap: Gap) -> None:
+        key = node, gap.what, gap.is_misnumbered
+        first, count = self.gaps.get(key, (gap.position, 0))
+        self.gaps[key] = first, count + 1
 
-    def gaps_of(self, node: str) -> list[str]:
+    def gaps_of(self, node: str, *, with_misnumbered: bool) -> list[str]:
         """Describe the gaps in the trace of a node, with equal ones combined."""
         return [
             position + what + (f" ({count} such records, this is the first)" if count > 1 else "")
-            for (owner, what), (position, count) in self.gaps.items()
-            if owner == node
+            for (owner, what, is_misnumbered), (position, count) in self.gaps.items()
+            if owner == node and (with_misnumbered or not is_misnumbered)
         ]
 
     def report(
