@@ -47,7 +47,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, canonical
-from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
+from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
 from splitbrain.service.absences import Absence, find_absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.key_failover import KeyFailover
@@ -343,6 +343,7 @@ def _build_anomaly(service: Service, absence: Absence, outage: Outage) -> Anomal
             f"{describe_errors(service, rows)}"
         ),
         operations=choose_examples(service, rows),
+        scope=OutageScope(kind=outage.kind, is_of_one_key=len(outage.keys or ()) == 1),
         prompt_refusals=count_prompt_refusals(service, rows)
         if outage.served_again_ns is None
         else 0,

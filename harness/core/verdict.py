@@ -94,6 +94,18 @@ class Timing:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OutageScope:
+    """Which operations an outage affected, so that reports count only those."""
+
+    kind: str | None = None
+    """The one kind of operation that failed, such as "write"; None for all."""
+    is_of_one_key: bool = False
+    is_since_healing: bool = False
+    """Whether it lasted from the last healing until the next success. Otherwise the operations of
+    its anomaly include its first and its last failure."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Anomaly:
     """One violation of a guarantee."""
 
@@ -122,6 +134,8 @@ class Anomaly:
     """For an outage that is more than lateness, how many operations were refused at once."""
     timing: Timing | None = None
     """Set it for a missed limit on time, which chance or a busy machine may explain."""
+    scope: OutageScope | None = None
+    """For an outage, what it affected. None in results of earlier releases."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

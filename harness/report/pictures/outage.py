@@ -9,6 +9,7 @@ from splitbrain.analysis.suspects import nodes_of
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import from_canonical
 from splitbrain.core.verdict import Anomaly
+from splitbrain.deprecated.phrases import infer_outage_scope
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.pictures.picture import Cell, Picture, mark_cell, nodes_shown
@@ -20,16 +21,17 @@ def outage_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pictur
     proof = anomaly.operations
     if anomaly.name not in ("no-failover", "no-recovery") or not history or not proof:
         return None
-    from_ns, until_ns = _find_period(account, history, anomaly)
+    scope = anomaly.scope or infer_outage_scope(anomaly)
+    from_ns, until_ns = proof[0].start_ns, proof[-1].start_ns
+    if scope.is_since_healing:
+        from_ns, until_ns = _widen_period(account, history, from_ns, until_ns)
     is_counted = (history.start_ns >= from_ns) & (history.start_ns <= until_ns)
     what = "operations"
 
-    # An outage may affect only one kind of operation, or one key. Only the checker's explanation
-    # says so, and then only those operations are counted.
-    if anomaly.explanation.startswith(f"no {proof[0].f} succeeded"):
+    if scope.kind == proof[0].f:
         is_counted &= history.is_f(proof[0].f)
         what = f"{proof[0].f} operations"
-    if " succeeded on the key " in anomaly.explanation and proof[0].key is not None:
+    if scope.is_of_one_key and proof[0].key is not None:
         keys = history.key.codes().items
         is_counted &= keys == keys[history.invoke_index == proof[0].invoke_index]
         what += " on that key"
@@ -57,17 +59,13 @@ def outage_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pictur
     )
 
 
-def _find_period(account: Account, history: History, anomaly: Anomaly) -> tuple[int, int]:
-    """Return when the first and the last failure of an outage began.
+def _widen_period(
+    account: Account, history: History, first_ns: int, last_ns: int
+) -> tuple[int, int]:
+    """Return when the first and the last failure of an outage since the last healing began.
 
-    Most proofs have both. If the whole system did not recover, the proof is only a few operations
-    in a row, while the outage lasts from the last healing until the next success.
+    first_ns, last_ns: the same for its proof, which is only a few operations in a row.
     """
-    first_ns = anomaly.operations[0].start_ns
-    last_ns = anomaly.operations[-1].start_ns
-    if not anomaly.explanation.startswith("nothing succeeded"):
-        return first_ns, last_ns
-
     healed_ns = max([account.origin_ns, *(fault.healed_ns or 0 for fault in account.faults)])
     is_in_outage = history.start_ns >= min(healed_ns, first_ns)
     is_recovery = (history.outcome == OK_CODE) & (history.start_ns > last_ns)
