@@ -34,7 +34,7 @@ from splitbrain.checkers.every_run.refusals import (
 )
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
-from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
+from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Item
 from splitbrain.service.keys import list_outage_keys
@@ -224,6 +224,7 @@ def _report_no_recovery(service: Service, outage: Outage, all_proved: Sequence[O
         name=NO_RECOVERY,
         explanation=text,
         operations=choose_examples(service, outage.rows),
+        scope=OutageScope(kind=outage.kind),
         prompt_refusals=0 if recovered_by_itself else count_prompt_refusals(service, outage.rows),
     )
     return invalid([anomaly], recovery_s=None)

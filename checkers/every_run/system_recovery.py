@@ -32,7 +32,7 @@ from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Integers
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid, valid
+from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid, valid
 from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.model import NS, Service, select_client_bugs
 from splitbrain.service.node_events import find_failed_disks, suggest_restart
@@ -239,6 +239,7 @@ def _build_anomaly(
         name="no-leader" if no_leader_proof else NO_RECOVERY,
         explanation=text,
         operations=tuple(service.history[int(row)] for row in example_rows[:SHOWN]),
+        scope=OutageScope(is_since_healing=True),
         evidence=last_votes(service.evidence) if no_leader_proof else (),
         prompt_refusals=count_prompt_refusals(service, failed) if stays_down else 0,
     )

@@ -50,3 +50,14 @@ def check_picture(fails, caption):
 )
 def test_the_picture_of_a_failed_failover(fails, caption):
     check_picture(fails, caption)
+
+
+@pytest.mark.parametrize(
+    ("fails", "caption"),
+    [
+        (lambda at, f, key: at >= 40, "operations begun"),
+        (lambda at, f, key: at >= 40 and f == "write", "write operations begun"),
+    ],
+)
+def test_the_picture_of_a_failed_recovery(fails, caption):
+    check_picture(fails, caption)
