@@ -279,3 +279,13 @@ def test_the_verdict_is_that_of_trying_every_majority():
         assert names == ["no-failover"] * expected, seed
         counts[expected] += 1
     assert min(counts[True], counts[False]) > 30
+
+
+def test_a_proved_outage_is_reported_before_a_longer_one_that_has_an_excuse():
+    def outcome(at, f, node):
+        if 1 <= at < 13:  # n3 is not asked, so this is no proof
+            return None if node == "n3" else "fail"
+        return stands_still(at, f, node)
+
+    faults = [fault("kill", 1, 13), KILL]
+    assert "kill-20" in judged(faults, outcome).anomalies[0].explanation
