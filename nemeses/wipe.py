@@ -55,7 +55,9 @@ class Wipe(VariedFault[NoParameters]):
         resolved = super().resolve(fault, view)
         if len(resolved.nodes) > 1:
             raise UsageError('a wipe hits one node at a time: use the target "one"')
-        return resolved
+        assert isinstance(resolved.detail, dict)
+        # This tells checkers that the fault keeps to the conditions of `survives_wipe`.
+        return structs.replace(resolved, detail={**resolved.detail, "promised": True})
 
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         """Replace the disk; the proof is how many files and bytes were deleted.
@@ -82,7 +84,8 @@ class Wipe(VariedFault[NoParameters]):
         proof: dict[str, Value] = {nodes[0]: files.wipe(nodes[0], kept_files), "stays": True}
         time.sleep(failover_time_s)
         testbed.daemons.heal(resolved.fault.id)
-        proof["unsettled"] = _await_settled(testbed, bound_s * testbed.pace, nodes[0])
+        refill_limit_s = max(bound_s, testbed.settle_limit_s or 0.0) * testbed.pace
+        proof["unsettled"] = _await_settled(testbed, refill_limit_s, nodes[0])
         return Injection(resolved=resolved, proof=proof)
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:

@@ -241,7 +241,7 @@ def _find_lone_slow_nodes(
     # which only slows nodes down, and a recovery bound after the end of any other.
     recovered_ns = meter.load.start_ns
     for (fault, window), next_ns in zip(windows, next_starts_ns, strict=False):
-        if fault.hit(*LASTING_EFFECTS, Effect.UNKNOWN):
+        if fault.hit(*LASTING_EFFECTS, Effect.UNKNOWN) and not fault.is_refilled:
             # The harm may outlast healing, so from now on other nodes may be unable to take over.
             return
         is_mild = fault.effects.keys() <= MILD_EFFECTS

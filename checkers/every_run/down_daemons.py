@@ -6,7 +6,8 @@ starts such a daemon once more before it records it as down. A crashed one gets 
 A daemon that is down is an anomaly, except in these cases:
 
 - A fault has damaged its files. That is only a warning.
-- A fault has erased its files, or no operation ever succeeded. The verdict is unknown.
+- A fault has erased its files in a way that `survives_wipe` does not cover, or no operation ever
+  succeeded. The verdict is unknown.
 - Something other than the harness is responsible for restarting daemons, as on Kubernetes and on
   attached hosts. The verdict is unknown too.
 """
@@ -22,7 +23,7 @@ from splitbrain.checkers.every_run.log_messages import strip_prefix
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
-from splitbrain.core.fault_history import fault_lives, nodes_hit
+from splitbrain.core.fault_history import fault_lives, find_erased_nodes, nodes_hit
 from splitbrain.core.findings import FORMER_SIGNATURE
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.rules import AppliedRule, Rule, recorded_rules
@@ -56,7 +57,7 @@ def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = 
         if record.node in nodes_hit(lives, Effect.DAMAGES_FILES):
             text = f"after a fault damaged its files, {record.text}"
             records.append(Rule.ENDED_DAEMON.record(text, node=record.node, daemon=record.daemon))
-        elif can_accuse and record.node not in nodes_hit(lives, Effect.LOSES_ALL_DATA):
+        elif can_accuse and record.node not in find_erased_nodes(lives):
             accused.append(record)
         else:
             records.append(record)

@@ -294,7 +294,11 @@ class _FinalState:
         for fault in fault_lives(self._evidence.faults):
             if fault.hit(Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES):
                 unsafe_until_ns = fault.healed_ns or fault.at_ns
-                writes = writes[self._history.start_ns[writes] > unsafe_until_ns]
+                is_safe = self._history.start_ns[writes] > unsafe_until_ns
+                if fault.is_promised_wipe:
+                    # It began by waiting for the system to settle, which copied all earlier writes.
+                    is_safe |= self._history.end_ns.items[writes] < fault.earliest_ns
+                writes = writes[is_safe]
         return writes
 
     def _find_reads_of_unknown_writes(self) -> Integers:

@@ -646,6 +646,8 @@ class Testbed(Facets):
     """False if `members` can only add and remove."""
     unsettled: Callable[[], str | None] = lambda: None
     """Asks the system what has not settled yet."""
+    settle_limit_s: float | None = None
+    """How long the system may take to settle on plain hardware, if it declares that."""
     all_rejoined: Callable[[], bool] | None = None
     """Asks the system whether every node could vote and take over. None if it cannot tell, and in
     the simulator."""

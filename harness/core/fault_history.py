@@ -39,6 +39,7 @@ Its *shape* is the variant of the kind, such as the way in which a partition div
     a trap          {"held": {"n2": {"call": "sync", "file": "wal-1"}}}
     a thread pause  {"paused": {"n2": {"at": "store.go:141 in flush"}}}
     a reboot        {"n2": {"away_s": 29}}
+    a wipe          {"unsettled": "n2 is behind"}, or null there if the node has caught up
     any fault       "unproved", "bypassed" and "unwatched", which cast doubt on its effect
 """
 
@@ -182,6 +183,19 @@ class FaultLife:
         return _get_object(self.resolved, "detail").get("rolling") is True
 
     @property
+    def is_promised_wipe(self) -> bool:
+        """Whether it emptied a disk under the conditions of the system's `survives_wipe`.
+
+        Other faults that erase data may hit several nodes, or a system that has not settled.
+        """
+        return _get_object(self.resolved, "detail").get("promised") is True
+
+    @property
+    def is_refilled(self) -> bool:
+        """Whether it is a promised wipe, and the system had settled again before it ended."""
+        return self.is_promised_wipe and _get_object(self.proof).get("unsettled", "") is None
+
+    @property
     def is_rollback(self) -> bool:
         """Whether it was to return its nodes to the build that the run began with."""
         return Effect.UPGRADES in self.effects and self.params.get("rollback") is True
@@ -314,6 +328,11 @@ def fault_lives(events: Iterable[tuple[int, FaultEvent]] | None) -> tuple[FaultL
 def nodes_hit(lives: Iterable[FaultLife], *effects: Effect) -> frozenset[str]:
     """Return the nodes on which any of the faults had one of these effects."""
     return frozenset(node for life in lives for node in life.hit(*effects))
+
+
+def find_erased_nodes(lives: Iterable[FaultLife]) -> frozenset[str]:
+    """Return the nodes that lost all data in a way that the system does not promise to survive."""
+    return nodes_hit((life for life in lives if not life.is_promised_wipe), Effect.LOSES_ALL_DATA)
 
 
 def sort_by_beginning(lives: Iterable[FaultLife]) -> tuple[FaultLife, ...]:

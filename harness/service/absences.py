@@ -32,7 +32,8 @@ _NOT_ENDED_NS = 2**63 - 1
 _HOLDING = frozenset({Effect.ENDS_PROCESS, Effect.PAUSES_PROCESS, Effect.HOLDS_DOWN})
 """The effects of killing or pausing a node. `HOLDS_DOWN` says that this lasts until healing."""
 _HARMING = (Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA, Effect.DENIES_WRITES)
-"""The effects after which a node is not counted on for the remainder of the run."""
+"""The effects after which a node is not counted on for the remainder of the run, unless it has
+caught up after a promised wipe."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +83,7 @@ class _Aftermath:
         self._healed_ns_by_node = dict.fromkeys(quorum.hit_in_earlier_runs, first_fault_ns)
 
     def note_healing(self, life: FaultLife, healed_ns: int) -> None:
-        self.harmed |= life.hit(*_HARMING)
+        self.harmed |= frozenset() if life.is_refilled else life.hit(*_HARMING)
         self.have_members_changed |= bool(life.changed_members)
         disturbed = find_disturbed_nodes(life, self._quorum)
         self._healed_ns_by_node |= dict.fromkeys(disturbed, healed_ns)

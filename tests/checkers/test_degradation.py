@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from timed_runs import NODES, fault, ns, op, timed_run
+from timed_runs import NODES, fault, ns, op, promised_wipe, timed_run
 
 from splitbrain import Stats
 from splitbrain.analysis.controller_pause import overload_note, pause_note
@@ -78,3 +78,10 @@ def test_one_slow_node_that_stops_writes_is_reported_only_if_nothing_else_explai
     assert not find_warnings(stuck, [slow_down("n1")], [pause_note(ns(2), ns(9))])
     for other in (fault("kill", 1, 1.5), fault("kill", 3, 9), fault("wipe", 0.1, 0.2)):
         assert not find_warnings(stuck, [slow_down("n1"), other])
+
+
+@pytest.mark.parametrize(("unsettled", "count"), [(None, 1), ("n2 is behind", 0)])
+def test_a_wiped_node_can_stand_in_for_a_slow_one_once_it_has_caught_up(unsettled, count):
+    stuck = [*send(2, 9, hz=1, outcome="info", took_s=1), *send(2, 10, hz=5, f="read")]
+    faults = [promised_wipe(0.1, 0.2, "n2", unsettled), slow_down("n1")]
+    assert len(find_warnings(stuck, faults)) == count

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 import sickly_store
+from timed_runs import promised_wipe
 
 from splitbrain import catalog
 from splitbrain.checkers.registers.eventual import Eventual
@@ -117,6 +118,12 @@ def test_faults_erase_earlier_writes_and_restart_the_bound(effect, second, expec
     fault = {"fault": "f", "kind": "own", "effects": {effect: ["n1"]}, "time_ns": second * SECOND}
     states = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALED)
     faults = tuple((second, FaultEvent(state=state, **fault)) for state in states)
+    assert found(replace(run_of([*WRITES, *reads(30, None)]), faults=faults)) == expected
+
+
+@pytest.mark.parametrize(("from_s", "expected"), [(7, "lost-write"), (0, "valid")])
+def test_a_promised_wipe_excuses_only_the_writes_that_it_overlaps(from_s, expected):
+    faults = tuple(enumerate(promised_wipe(from_s, 8)))
     assert found(replace(run_of([*WRITES, *reads(30, None)]), faults=faults)) == expected
 
 

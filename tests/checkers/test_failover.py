@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from timed_runs import NODES, fault, ns, op, timed_run
+from timed_runs import NODES, fault, ns, op, promised_wipe, timed_run
 
 from splitbrain.checkers.every_run import failover
 from splitbrain.checkers.every_run.recovery import Recovery
@@ -100,6 +100,7 @@ def test_a_failover_is_timed_by_its_first_write():
         ({"faults": [KILL, fault("membership", 1, END)]}, None),
         ({"faults": [KILL, transfer(17, 19)]}, "still have been recovering"),
         ({"faults": [KILL, fault("wipe", 1, 2, ["n2"])]}, None),
+        ({"faults": [KILL, promised_wipe(1, 2, "n2", unsettled="n2 is behind")]}, None),
         ({"faults": [fault("restart", BEGIN, END)]}, None),
         ({"faults": [KILL, cut([("n2", "clients")])]}, None),
         ({"faults": [KILL, fault("kill", 17, 19, ["n2"])]}, "still have been recovering"),
@@ -119,7 +120,8 @@ def test_what_is_no_accusation(case, warning):
 
 
 @pytest.mark.parametrize(
-    "earlier", [fault("kill", 1, 2, ["n2"]), fault("wipe", 17, 19), transfer(1, 2)]
+    "earlier",
+    [fault("kill", 1, 2, ["n2"]), fault("wipe", 17, 19), promised_wipe(1, 2, "n2"), transfer(1, 2)],
 )
 def test_faults_long_ago_or_of_the_same_node_are_no_excuse(earlier):
     assert judged([earlier, KILL]).anomalies

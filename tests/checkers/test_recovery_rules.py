@@ -8,7 +8,7 @@ import random
 import numpy as np
 import pytest
 from scaling import scaled
-from timed_runs import fault, ns, op, timed_run
+from timed_runs import fault, ns, op, promised_wipe, timed_run
 
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.recovery import Recovery
@@ -186,6 +186,8 @@ WATCHED = ExpectedEvidence(marks_exits=True)
         ([fault("corruption", 1, 2)], WATCHED, "ok", "valid"),
         ([fault("corruption", 1, 2, ["n2"])], WATCHED, "ok", "invalid"),
         ([fault("wipe", 1, 2)], WATCHED, "ok", "unknown"),
+        ([promised_wipe(1, 2)], WATCHED, "ok", "invalid"),
+        ([promised_wipe(1, 2, unsettled="n1 is down")], WATCHED, "ok", "invalid"),
     ],
 )
 def test_a_daemon_that_stays_down_is_accused_only_without_an_excuse(

@@ -1,12 +1,14 @@
 """Replicas are read until they are equal or certainly differ, and `convergence` judges that."""
 
 import json
+import math
 import random
 from dataclasses import replace
 from itertools import combinations
 from types import SimpleNamespace
 
 import pytest
+from timed_runs import promised_wipe
 
 from splitbrain import Evidence, Replica, Status, System
 from splitbrain.checkers.replicas.convergence import Convergence
@@ -21,7 +23,7 @@ TOPOLOGY = Topology(addresses=dict.fromkeys(("n1", "n2", "n3"), "127.0.0.1"))
 BOUND_S = 30.0
 
 
-def judged(read, *, settled=True, faults=(), members=None, is_down=False):
+def judged(read, *, settled=True, faults=(), members=None, is_down=False, limit_s=-math.inf):
     """Read replicas in virtual time and judge them. read: gets the node and the time."""
     clock = SimpleNamespace(s=0.0, reads=0)
 
@@ -42,6 +44,7 @@ def judged(read, *, settled=True, faults=(), members=None, is_down=False):
         system=system,
         topology=TOPOLOGY,
         bound_s=BOUND_S,
+        settled_by_s=limit_s,
         now_s=lambda: clock.s,
         wait=wait,
         stopped=lambda: False,
@@ -198,6 +201,17 @@ def test_a_replica_that_stands_still_behind_the_others_is_stuck(given):
 
 def test_a_replica_may_take_nearly_the_whole_bound_to_move():
     assert judged(n2_at(lambda now_s: 4 if now_s < BOUND_S else 5))[0].valid
+
+
+@pytest.mark.parametrize(("filled_s", "is_stuck"), [(3 * BOUND_S - 2, False), (math.inf, True)])
+def test_a_wiped_replica_has_the_settle_limit_to_catch_up(filled_s, is_stuck):
+    verdict, _ = judged(
+        n2_at(lambda now_s: 0 if now_s < filled_s else 1000),
+        faults=promised_wipe(1, 2, "n2"),
+        settled=False,
+        limit_s=3 * BOUND_S,
+    )
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["stuck-replica"] * is_stuck
 
 
 NOT_STUCK = {

@@ -11,12 +11,14 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule
+from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import ALL_DRAWINGS, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.verdicts.check import show_path
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 OWN = f"""
@@ -46,6 +48,18 @@ class Files:
 
 class Cluster(load_reference("{MEMORY}:MemoryCluster")):
     data_files = Files()
+"""
+SLOW_TO_REFILL = """
+class SlowToRefill(Administered):
+    facts = {**Administered.facts, "recovery_bound_s": 0.1}
+    settle_limit_s = 30.0
+    questions = 0
+
+    def unsettled(self, topology):
+        self.questions += bool(STEPS)
+        return "n2 is behind" if 0 < self.questions < 4 else None
+
+Files.wipe = lambda self, node, kept: STEPS.append(node)
 """
 
 
@@ -105,6 +119,15 @@ def test_mistakes_are_refused_before_the_run(own: Path) -> None:
 def test_a_wipe_waits_until_no_other_fault_is_active(own: Path, tmp_path: Path) -> None:
     found = outcomes_of(plan_of(own, fault("kill", target=["n1"]), fault("wipe", 0.1)), tmp_path)
     assert found["wipe"]["n2"] == {"down": ["n2"], "kept": ["id"]}
+
+
+def test_a_wiped_node_has_the_settle_limit_to_catch_up(own: Path, tmp_path: Path) -> None:
+    own.write_text(OWN + SLOW_TO_REFILL)
+    plan = replace(plan_of(own, fault("wipe")), system=f"{own}:SlowToRefill")
+    run = execute(plan, store=tmp_path, monitor=NullMonitor())
+    (wipe,) = fault_lives(show_path(run.path).evidence.faults)
+    assert wipe.is_promised_wipe
+    assert wipe.is_refilled
 
 
 def test_a_system_that_may_not_survive_a_wipe_gets_none(own: Path, tmp_path: Path) -> None:

@@ -31,6 +31,15 @@ def fault(kind, from_s, until_s, nodes=("n1",), **fields):
     ]
 
 
+def promised_wipe(from_s, until_s, node="n1", unsettled=None):
+    """Return the events of a `wipe` that the system declares to survive.
+
+    unsettled: what the system still reported when the fault stopped waiting for it.
+    """
+    resolved = {"nodes": [node], "detail": {"promised": True}}
+    return fault("wipe", from_s, until_s, resolved=resolved, proof={"unsettled": unsettled})
+
+
 def timed_run(operations=(), faults=(), phases=None, notes=(), facts=None, **fields):
     """Return evidence whose journal is in the order of time. Each node has one client.
 

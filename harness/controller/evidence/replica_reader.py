@@ -31,7 +31,7 @@ import msgspec
 from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.evidence.replica_lag import ReplicaLag
 from splitbrain.core.effects import Effect
-from splitbrain.core.fault_history import FaultLife
+from splitbrain.core.fault_history import FaultLife, find_erased_nodes
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
 from splitbrain.core.replica import (
@@ -227,9 +227,10 @@ class ReplicaReader:
     def _select_unexcused(self, nodes: Mapping[str, NodeReadings]) -> Mapping[str, NodeReadings]:
         """Return the readings of the nodes that have no reason to stay behind.
 
-        A node is excused if it was wiped or is not a member. All nodes are excused if files were
-        damaged. They also are while a fault is not healed, a daemon is down or a member does not
-        answer, since a replica may then have nobody to follow.
+        A node is excused if it is not a member, or lost its data in a way that `survives_wipe` does
+        not cover. All nodes are excused if files were damaged. They also are while a fault is not
+        healed, a daemon is down or a member does not answer, since a replica may then have nobody
+        to follow.
         """
         has_lasting_fault = any(
             not fault.is_healed or Effect.DAMAGES_FILES in fault.effects for fault in self.faults
@@ -240,8 +241,8 @@ class ReplicaReader:
         members = {node: nodes[node] for node in self._find_members() if node in nodes}
         if any(readings.error for readings in members.values()):
             return {}
-        wiped = {node for life in self.faults for node in life.hit(Effect.LOSES_ALL_DATA)}
-        return {node: readings for node, readings in members.items() if node not in wiped}
+        erased = find_erased_nodes(self.faults)
+        return {node: readings for node, readings in members.items() if node not in erased}
 
     def _find_members(self) -> Collection[str]:
         """Return the nodes that certainly are members."""

@@ -74,6 +74,7 @@ def make_testbed(
         admin=admin if admin and has_hosts else None,
         kept_by_wipe=system.kept_by_wipe if may_wipe else None,
         unsettled=partial(system.unsettled, topology),
+        settle_limit_s=system.settle_limit_s,
         all_rejoined=None if all_rejoined is None else partial(all_rejoined, topology),
         failpoints=failpoints,
         cancels=(cancels or Cancellations()) if has_hosts else None,
