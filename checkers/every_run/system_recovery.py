@@ -12,6 +12,11 @@ For example, the last fault is healed at 20 s, and the bound is 10 s:
     steady failures, then successes from 35 s on    invalid
     no attempts, then successes from 35 s on        unknown: it may have recovered in time
     a success at 24 s, then only failures           unknown here; `outages.py` looks closer
+    the run waits for `unsettled` until 35 s,       valid if the system has settled by then, and
+    and its first requests succeed                  otherwise unknown
+
+A system that has not settled in the end is also unknown if a node was wiped, however well the other
+nodes serve: a copy of the data may be gone for good.
 
 `UNPROVED_OUTAGE.apply(valid(), reason)` returns an unknown verdict. `withdraw` is like `apply`, but
 also removes the anomalies. The arrays of `Service` have one element for each row of the history.
@@ -29,12 +34,15 @@ from splitbrain.checkers.every_run.refusals import count_prompt_refusals
 from splitbrain.checkers.every_run.total_loss import find_total_losses
 from splitbrain.checkers.protocols.raft_traces.leaderless import last_votes, leaderless
 from splitbrain.checkers.shared.findings import final_phase
+from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.columns import Integers
+from splitbrain.core.effects import Effect
+from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid, valid
 from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NS, Service, select_client_bugs
+from splitbrain.service.model import NEVER, NS, Service, select_client_bugs
 from splitbrain.service.node_events import find_failed_disks, suggest_restart
 from splitbrain.service.operation_errors import most_frequent_error
 
@@ -64,11 +72,16 @@ def judge_system(service: Service, *, is_default_bound: bool) -> Verdict:
     if losses := [*find_total_losses(service.history, caught_up_ns, service.meanings)]:
         return invalid(losses[:SHOWN], **stats, found={"total-loss": len(losses)})
 
-    if _has_recovered(service, attempts):
-        # Without faults no recovery was tested, so `figures` returns only the statistics.
-        return valid(**stats) if service.had_faults else figures(**stats)
-    verdict = _judge_failures(service, attempts, is_default_bound=is_default_bound)
-    return _apply_excuses(replace(verdict, stats=stats), service)
+    is_in_time = attempts.recovery_s is not None and attempts.recovery_s <= service.bound_s
+    if attempts.is_down_after_bound or not (is_in_time or _was_late_by_waiting(service)):
+        verdict = _judge_failures(service, attempts, is_default_bound=is_default_bound)
+        return _apply_excuses(replace(verdict, stats=stats), service)
+
+    # Without faults no recovery was tested, so `figures` returns only the statistics.
+    verdict = valid(**stats) if service.had_faults else figures(**stats)
+    must_settle = not is_in_time or nodes_hit(service.faults, Effect.LOSES_ALL_DATA)
+    reasons = _explain_unsettled(service) if must_settle else ()
+    return Rule.UNPROVED_OUTAGE.apply(verdict, *reasons)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,17 +157,29 @@ def _find_caught_up_ns(service: Service) -> int:
     return min(deadline_ns, phase.time_ns) if phase.settled else deadline_ns
 
 
-def _has_recovered(service: Service, attempts: _AttemptsAfterHealing) -> bool:
-    if attempts.is_down_after_bound:
-        return False
-    if attempts.recovery_s is not None and attempts.recovery_s <= service.bound_ns / NS:
-        return True
+def _was_late_by_waiting(service: Service) -> bool:
+    """Return whether only the run's wait for `unsettled`, in which it sends nothing, was too long.
 
-    # The run sends nothing while it waits for a backlog to drain. Then a late first success is
-    # acceptable, unless failures prove an outage.
-    waited_for_backlog = service.final_record.drained is not None
-    served_at_end = bool(service.is_ok[service.is_final].any())
-    return waited_for_backlog and served_at_end and not attempts.was_tried_enough
+    That is so if the first requests after the wait succeed, and do so within the bound if the wait
+    is not counted. A request that is repeated at once, as on a broken connection, is among them.
+    """
+    started_ns = service.started_ns
+    first_sent_ns = started_ns[service.is_final].min(initial=NEVER)
+    is_first = service.is_final & (started_ns - first_sent_ns <= service.fast_reply_limit_ns)
+    served_ns = int(service.ended_ns[is_first & service.is_ok].min(initial=NEVER))
+
+    wait_began_ns = service.evidence.phase_start_ns("settle") or service.final_start_ns
+    waited_ns = service.final_start_ns - max(wait_began_ns, service.healed_ns)
+    return served_ns < NEVER and served_ns - waited_ns <= service.healed_ns + service.bound_ns
+
+
+def _explain_unsettled(service: Service) -> Sequence[str]:
+    """Return the reason that quotes the system's report; none if the system has settled."""
+    wiped = nodes_hit(
+        (fault for fault in service.faults if not fault.is_refilled), Effect.LOSES_ALL_DATA
+    )
+    what = f"{listed(sorted(wiped))} did not catch up after the wipe" if wiped else "did-not-settle"
+    return [f"{what}: {service.unsettled_reason}"] if service.unsettled_reason else []
 
 
 def _judge_failures(
@@ -258,6 +283,4 @@ def _explain_too_few_attempts(service: Service, attempts: _AttemptsAfterHealing)
             f"nothing succeeded after healing, but {failure_count} "
             f"operations within and after the bound of {service.bound_s:g} s are too few to judge"
         )
-    return (
-        [why, f"did-not-settle: {service.unsettled_reason}"] if service.unsettled_reason else [why]
-    )
+    return [*_explain_unsettled(service), why]

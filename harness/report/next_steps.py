@@ -83,6 +83,9 @@ def _for_client_error(result: RunResult) -> str:
 
 def _for_rule(rule: Rule, result: RunResult) -> str:
     """Return the advice for a rule, adapted if the usual one does not fit this run."""
+    phases = result.evidence.phases or ()
+    if rule is Rule.UNPROVED_OUTAGE and any(phase.settled is False for _, phase in phases):
+        return "read in logs/ why the system does not settle, or raise its settle_limit_s"
     # A plan with a script comes from a test, whose steps decide how long the run lasts.
     if result.plan is not None and result.plan.script and "--time-limit" in _CHANGES[rule]:
         return "let the test send more operations, or keep the load and wait for some of its own"

@@ -146,6 +146,17 @@ class ReportedBacklog(Backlog):
         return f"{len(self.backlog)} orders are waiting" if self.backlog else None
 
 
+class SlowToSettle(Healthy):
+    """It serves, but reports work for `amount` seconds. Each question stands for 0.1 s."""
+
+    settle_limit_s = 10.0
+    questions = 0
+
+    def unsettled(self, topology):
+        self.questions += bool(self._data.values)
+        return "it is compacting" if 0 < self.questions < 10 * self.amount else None
+
+
 class SoldOut(Healthy):
     """It takes `amount` orders."""
 

@@ -13,6 +13,7 @@ from sickly_store import sickly_plan
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.verdict import found_anomalies, valid
+from splitbrain.report.next_steps import changes_to_try
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
@@ -146,6 +147,15 @@ def test_a_reported_backlog_may_drain_for_long_once_the_load_has_seen_the_system
     kill = Fault(id="kill", kind="kill", start=At(1.0), duration_s=1.0, target=["n1"])
     run = run_of("ReportedBacklog", "Orders", 3 * BOUND_S, schedule=Schedule((kill,)))
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
+
+
+@pytest.mark.parametrize(("busy_s", "status"), [(2 * BOUND_S, "valid"), (FOREVER_S, "unknown")])
+def test_the_wait_for_a_system_to_settle_is_no_outage(busy_s, status):
+    run = run_of("SlowToSettle", "Orders", busy_s)
+    assert run.status == status, why(run)
+    if status == "unknown":
+        assert run.verdicts["recovery"].reasons == ("did-not-settle: it is compacting",)
+        assert "settle_limit_s" in changes_to_try(run)[0]
 
 
 def test_answers_that_always_differ_prove_no_loss():
