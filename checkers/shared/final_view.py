@@ -5,7 +5,8 @@ the phase "retry" on, are the *retries*. Many checkers assume that the final rea
 state, and would report the later writes as lost. So their history ends before the retries.
 
 A run may also repeat the final reads in several *rounds*, while nodes catch up. For a checker that
-a user wrote, reads of the earlier rounds are left out too, since they may be out of date.
+a user wrote, reads of the earlier rounds are left out too, since they may be out of date. If it
+may be judging every read, only those are left out whose answer was given again.
 """
 
 from __future__ import annotations
@@ -36,9 +37,8 @@ def select_evidence(checker: Checker, evidence: Evidence) -> Evidence:
     # repeated read is dropped. With None (not declared), repeated reads are dropped only if their
     # kind of operation occurs nowhere but in the final phase.
     if is_users(checker) and checker.relies_on_final_reads is not False:
-        return _drop_repeated_reads(
-            evidence, relies_on_final_reads=bool(checker.relies_on_final_reads)
-        )
+        relies = bool(checker.relies_on_final_reads)
+        return _drop_unchanged_reads(drop_earlier_rounds(evidence, relies_on_final_reads=relies))
     return evidence
 
 
@@ -75,7 +75,7 @@ def _drop_retries(evidence: Evidence) -> Evidence:
     )
 
 
-def _drop_repeated_reads(evidence: Evidence, *, relies_on_final_reads: bool) -> Evidence:
+def drop_earlier_rounds(evidence: Evidence, *, relies_on_final_reads: bool) -> Evidence:
     """Leave out the final reads that the last round has repeated with success."""
     history = evidence.history
     final = final_phase(evidence)
@@ -97,6 +97,30 @@ def _drop_repeated_reads(evidence: Evidence, *, relies_on_final_reads: bool) -> 
             is_kept[row] = request not in answered_in_last_round
         elif read.took_effect:
             answered_in_last_round.add(request)
+    return evidence.with_history(history.take(is_kept))
+
+
+def _drop_unchanged_reads(evidence: Evidence) -> Evidence:
+    """Leave out the final reads of earlier rounds to which the next answer of their node is equal.
+
+    A checker that judges every read would otherwise report one wrong answer once for each round.
+    """
+    history = evidence.history
+    final = final_phase(evidence)
+    last_round_ns = FinalRecord.from_facts(evidence.facts).last_reads_ns
+    if final is None or last_round_ns is None:
+        return evidence
+    final_index, _ = final
+    is_final_read = _mark_droppable_reads(evidence, final_index, relies_on_final_reads=True)
+
+    is_kept = np.ones(len(history), np.bool_)
+    next_answers: dict[str, str] = {}
+    for row in np.flatnonzero(is_final_read & history.took_effect)[::-1].tolist():
+        read = history[row]
+        request = canonical([read.f, read.key, read.argument, read.node])
+        answer = canonical(read.result)
+        is_kept[row] = read.start_ns >= last_round_ns or next_answers.get(request) != answer
+        next_answers[request] = answer
     return evidence.with_history(history.take(is_kept))
 
 

@@ -28,6 +28,7 @@ from splitbrain.core.verdict import Anomaly, Checker, Severity, Verdict, severit
 from splitbrain.plugins.calls import is_users, supervised, supervision
 from splitbrain.service import legacy
 from splitbrain.verdicts.client_fit import is_builtin_with_default_model
+from splitbrain.verdicts.unmendable import find_unmendable_names
 
 
 def missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData | None:
@@ -70,9 +71,12 @@ def _ask_checker(checker: Checker, evidence: Evidence) -> MissingData | None:
     if not _may_rely_on_final_reads(checker, evidence):
         return None
     with supervised(replace(supervision(), report=lambda _: None)):
-        verdict = run_checker(checker, evidence)
+        anomalies = find_curable_anomalies(checker, run_checker(checker, evidence), evidence)
+        if anomalies and is_users(checker) and checker.relies_on_final_reads is None:
+            unmendable = find_unmendable_names(checker, evidence)
+            anomalies = [anomaly for anomaly in anomalies if anomaly.name not in unmendable]
     # Its anomalies may name only a few of the keys. A result without keys has all read again.
-    if anomalies := find_curable_anomalies(checker, verdict, evidence):
+    if anomalies:
         return MissingData(anomalies=len(anomalies), needs_bound=is_users(checker))
     return None
 
