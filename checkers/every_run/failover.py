@@ -306,8 +306,9 @@ class _Judge:
 
         # Use the exemptions for whole kinds, not those for keys. What excuses a key after healing,
         # such as a wiped node, is already counted in the absence.
-        exemption = find_exemption(self._circumstances, replace(outage, keys=None))
-        if exemption or self._may_have_lost_node:
+        run = self._circumstances
+        exemption = find_exemption(run, replace(outage, keys=None))
+        if exemption or run.nodes.exited or run.nodes.down or self._may_have_lost_node:
             return "another node may have exited or left"
         return None
 

@@ -23,7 +23,6 @@ Every mask has one element for each operation of the history. Arrays of `Integer
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -35,11 +34,14 @@ from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.value import Value, canonical
 from splitbrain.service.absences import Absence
+from splitbrain.service.chance import Tally, estimate_chance
 from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
 from splitbrain.service.model import Outage, Service
 
 LEAST_FAILURE_RATE = 0.002
 """The failure rate that is assumed to be usual even if the control groups had no failures."""
+_CERTAIN = 10**6
+"""The size of a baseline whose rate is taken as known."""
 
 
 def find_unexplained_failures(
@@ -89,7 +91,8 @@ def find_unexplained_failures(
                 continue
 
             usual_rate = _estimate_usual_rate(service, has_failed_alike, is_kind, served_key_rows)
-            chance = _estimate_chance(len(suspect_rows), len(attempt_rows), usual_rate)
+            baseline = Tally(round(usual_rate * _CERTAIN), _CERTAIN)
+            chance = estimate_chance(Tally(len(suspect_rows), len(attempt_rows)), baseline)
             if chance <= UNUSUAL_CHANCE:
                 yield finder.build_outage(
                     kind,
@@ -188,18 +191,6 @@ def _mark_keys(service: Service, in_absence: Integers, failed: Booleans) -> _Key
         for row, keys in keys_by_row.items():
             never_served[row] = not keys <= served
     return _KeyMasks(never_served, served_earlier)
-
-
-def _estimate_chance(failures: int, attempts: int, rate: float) -> float:
-    """Return Chernoff's upper bound for the chance of at least so many failures."""
-    share = failures / attempts
-    if share <= rate:
-        return 1.0
-
-    exponent = failures * math.log(rate / share)
-    if failures < attempts:
-        exponent += (attempts - failures) * math.log((1 - rate) / (1 - share))
-    return math.exp(exponent)
 
 
 def _list_distinct_keys(service: Service, rows: Integers) -> tuple[Value, ...]:

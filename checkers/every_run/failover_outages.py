@@ -17,14 +17,13 @@ element for each row. Its `shows_outage` marks the failures that no healthy syst
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cached_property
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from splitbrain.checkers.every_run.failover_traffic import mask_clients
-from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.load_meter import LoadMeter
+from splitbrain.core.columns import Integers
 from splitbrain.core.value import Value
 from splitbrain.service.absences import Absence
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE, UNUSUAL_CHANCE
@@ -45,7 +44,6 @@ class OutageFinder:
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._meter = LoadMeter(service.evidence)
 
     def build_outage(
         self,
@@ -59,20 +57,13 @@ class OutageFinder:
         keys: tuple[Value, ...] | None = None,
     ) -> Outage:
         """Return the outage of some failures. from_ns: when its recovery bound begins."""
-        return Outage(
-            kind=kind,
-            node=None,
-            rows=rows,
-            # The time in which the system had to serve. Elsewhere that is a time without faults,
-            # hence the name of the type.
-            period=QuietPeriod(after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns),
-            from_ns=from_ns,
-            length_s=self._meter.measure_outage_s(rows, served_again_ns or NEVER),
-            outlasts_bound=self._service.outlasts_bound(rows, from_ns),
-            served_again_ns=served_again_ns,
-            chance=chance,
-            keys=keys,
+        # The time in which the system had to serve. Elsewhere that is a time without faults, hence
+        # the name of the type.
+        period = QuietPeriod(after_fault="", from_ns=absence.from_ns, until_ns=absence.until_ns)
+        outage = self._service.build_outage(
+            kind, None, rows, period, from_ns, chance=chance, served_again_ns=served_again_ns
         )
+        return replace(outage, keys=keys)
 
     def find_outages(
         self, kind: str | None, absence: Absence, in_absence: Integers, *, least_ns: float
@@ -91,7 +82,7 @@ class OutageFinder:
         # An outage of one kind ends with any reply that a healthy system may give, even a refusal.
         # An outage of all kinds ends only with a success.
         answered = is_kind & (
-            self._is_timely_or_late_success if kind is None else ~service.shows_outage
+            service.is_ok | service.succeeded_late if kind is None else ~service.shows_outage
         )
         answered &= service.ended_without_client_bug
         failed = is_kind & service.shows_outage
@@ -155,11 +146,3 @@ class OutageFinder:
             if len(rows) >= MIN_ATTEMPTS:
                 next_answer_ns = int(answers_ns[count]) if count < len(answers_ns) else None
                 yield _FailureSeries(rows, follows_answer=count > 0, next_answer_ns=next_answer_ns)
-
-    @cached_property
-    def _is_timely_or_late_success(self) -> Booleans:
-        """The successes, also those that came after their timeout."""
-        late_invoke_indexes = np.array([index for _, index in self._service.late_successes])
-        return self._service.is_ok | np.isin(
-            self._service.history.invoke_index, late_invoke_indexes
-        )

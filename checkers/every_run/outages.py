@@ -8,7 +8,7 @@ restart it. One outage shows in many items, so only the *widest*, which comes fi
 An *outage* is a series of failures while no fault is active. It may be limited to one *kind* of
 operation, such as `write`, to one node or to some keys. The fields `kind`, `node` and `keys` of an
 `Outage` are None where it has no such limit, and `served_again_ns` is None if the outage never
-ended.
+ended. A *partial* outage has answers between its failures, and `shares` that compare them.
 
 An `Item` has an outage, and the rule that excuses it or leaves it unproved. Without a rule, the
 outage is *proved*: the system is to blame. For example, if all writes fail after healing, there may
@@ -36,9 +36,10 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
 from splitbrain.service import legacy
+from splitbrain.service.chance import Shares
 from splitbrain.service.checklist import Item
 from splitbrain.service.keys import list_outage_keys
-from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.model import NEVER, NS, Outage, Service
 from splitbrain.service.node_events import find_failed_disks, suggest_restart
 from splitbrain.service.probes import find_untried_writes
 
@@ -194,12 +195,14 @@ def _report_without_anomaly(service: Service, items: Sequence[Item]) -> Verdict:
     if outage.keys is not None:
         text = _describe_key_outages(service, [other.outage for other in items])
         return item.rule.apply(figures(), f"{text}; {item.why}", excused=UNAVAILABLE_KEY)
-    text = f"{_write_headline(outage)}{describe_errors(service, outage.rows)}; {item.why}"
+    text = f"{_write_headline(outage)}{describe_errors(service, outage.rows)}"
+    if outage.shares is not None:
+        text = _describe_partial_outage(service, outage, outage.shares)
     # An explained outage, such as that of a removed node, is not a failure to recover. Any other
     # that never ended is marked as one, by a `recovery_s` of None.
     is_still_out = outage.served_again_ns is None and item.rule is not Rule.EXPLAINED_OUTAGE
     verdict = figures(recovery_s=None) if is_still_out else figures()
-    return item.rule.apply(verdict, text, excused=NO_RECOVERY)
+    return item.rule.apply(verdict, f"{text}; {item.why}", excused=NO_RECOVERY)
 
 
 def _write_headline(outage: Outage) -> str:
@@ -209,11 +212,12 @@ def _write_headline(outage: Outage) -> str:
 
 
 def _report_no_recovery(service: Service, outage: Outage, all_proved: Sequence[Outage]) -> Verdict:
-    text = (
-        _describe_node_outage(service, outage)
-        if outage.node
-        else _describe_kind_outage(service, outage, all_proved)
-    )
+    if outage.shares is not None:
+        text = _describe_partial_outage(service, outage, outage.shares)
+    elif outage.node:
+        text = _describe_node_outage(service, outage)
+    else:
+        text = _describe_kind_outage(service, outage, all_proved)
     # The anomaly may be withdrawn later if the machine was overloaded. `prompt_refusals` argues
     # against that, because overload does not explain requests that were refused at once. It is left
     # at 0 if the system came back by itself before the next fault, which ends `outage.period`.
@@ -256,6 +260,19 @@ def _count_successes_meanwhile(service: Service, outage: Outage) -> int:
     return int((service.is_proper_reply[between] & has_ended).sum())
 
 
+def _describe_partial_outage(service: Service, outage: Outage, shares: Shares) -> str:
+    sample, baseline = shares
+    what = f"{outage.kind} operations" if outage.kind else "operations"
+    where = f" at {outage.node}" if outage.node else ""
+    after_s = (int(service.started_ns[outage.rows[-1]]) - outage.period.from_ns) / NS
+    return (
+        f"{sample.share:.0%} of the {what}{where} still failed {after_s:.1f} s after "
+        f"{outage.period.after_fault} was healed: {sample.failures:,} of {sample.attempts:,}, "
+        f"against {baseline.failures:,} of {baseline.attempts:,} before the faults; the recovery "
+        f"bound is {service.bound_s:g} s{describe_errors(service, outage.rows)}"
+    )
+
+
 def _describe_node_outage(service: Service, outage: Outage) -> str:
     text = (
         f"{_write_headline(outage)}, while other nodes served; {len(outage.rows):,} were tried"
@@ -291,7 +308,7 @@ def _describe_key_outages(service: Service, outages: Sequence[Outage]) -> str:
     if first.is_stuck_lock:
         text = f"after a confirmed release, {text}"
     rows = np.unique(np.concatenate([outage.rows for outage in outages]))
-    length_s = (int(service.started_ns[rows[-1]]) - min(outage.from_ns for outage in outages)) / NS
+    length_s = service.meter.measure_outage_s(rows, NEVER)
     others_worked = service.is_ok[service.is_final].any()
     return (
         f"{text}{f' at {first.node}' if first.node else ''} for {length_s:.1f} s without faults, "

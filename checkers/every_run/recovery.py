@@ -7,7 +7,8 @@ outage shows in several ways, so the checker goes from the widest question to th
 2. Does each kind of operation work again, and each key (`outages.py`)?
 3. Does each daemon run (`down_daemons.py`)?
 4. If there is no anomaly so far, does each node serve (`outages.py`)?
-5. If there is still none, did the healthy nodes serve during the faults (`failover.py`)?
+5. If there is still none, does everything succeed as often as before the faults (`outages.py`)?
+6. And did the healthy nodes serve during the faults (`failover.py`)?
 
 The statistic `recovery_s` is the time that recovery took. It is None if something never served
 again, and absent from a verdict that measured nothing.
@@ -72,6 +73,8 @@ class Recovery(HistoryChecker):
             if service.has_success_since_healing and not system_verdict.anomalies
             else ()
         )
+        if any(item.outage.keys for item in items) and checklist.are_failures_scattered:
+            items = [item for item in items if not item.outage.keys]
         kind_and_key_items = [item for item in items if item.outage.node is None]
         node_items = [item for item in items if item.outage.node is not None]
 
@@ -82,6 +85,10 @@ class Recovery(HistoryChecker):
         if not _have_anomalies(verdicts):
             verdicts += judge_checklist_items(service, node_items)
             verdicts += report_times_and_omissions(service)
+        # A complete outage also raises the share of failures, and has been judged already.
+        is_explained = any(not (item.is_excused or item.is_pending) for item in items)
+        if not _have_anomalies(verdicts) and not is_explained:
+            verdicts += judge_checklist_items(service, checklist.partial_items)
         if not _have_anomalies(verdicts):
             verdicts += judge_failovers(service)
         # Merging drops the rules of unknown parts if another part is invalid. Add the rules about

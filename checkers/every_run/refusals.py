@@ -19,7 +19,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.operation import Operation
 from splitbrain.core.rules import Rule
-from splitbrain.service.model import NS, Service
+from splitbrain.service.model import NS, Service, select_errors
 from splitbrain.service.operation_errors import most_frequent_error
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
@@ -39,10 +39,10 @@ def count_prompt_refusals(service: Service, rows: Integers) -> int:
     required_count = max(rule["refusals"], rule["refused_share"] * len(rows))
 
     is_prompt = service.ended_ns[rows] - service.started_ns[rows] <= longest_prompt_ns
-    is_prompt &= ~service.select_by_error(_TIMEOUT)[rows]
+    is_prompt &= ~select_errors(service.history, _TIMEOUT.search)[rows]
     may_be_starting = bool(nodes_hit(service.faults, Effect.ENDS_PROCESS))
     if may_be_starting:
-        is_prompt &= ~service.select_by_error(_NOT_LISTENING)[rows]
+        is_prompt &= ~select_errors(service.history, _NOT_LISTENING.search)[rows]
     count = int(is_prompt.sum())
     return count if count >= required_count else 0
 

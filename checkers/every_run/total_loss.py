@@ -21,6 +21,7 @@ from splitbrain.core.meanings import (
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly
+from splitbrain.service.model import select_errors
 
 
 def find_total_losses(
@@ -53,12 +54,7 @@ def find_total_losses(
 
 def _mark_denials(history: History) -> Booleans:
     """Return the *denials*: the operations whose error says that their key is absent."""
-    # The distinct errors are stored as JSON, so each begins with a quote.
-    is_denial_by_code = [
-        text[1:].startswith(ABSENT_ERROR_PREFIX) for text in history.error.dictionary
-    ]
-    # An operation without an error has the code -1, which selects the appended False.
-    return np.array([*is_denial_by_code, False])[history.error.items]
+    return select_errors(history, lambda error: error.startswith(ABSENT_ERROR_PREFIX))
 
 
 def _find_last_denials(key_history: History, from_ns: int) -> list[Operation]:

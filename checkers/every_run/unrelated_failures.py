@@ -19,10 +19,11 @@ from functools import cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.service.absences import Absence
 from splitbrain.service.model import NEVER, Service
+from splitbrain.service.refusals import Refusals
 
 
 class UnrelatedFailures:
@@ -58,12 +59,7 @@ class UnrelatedFailures:
         """The refused reads that may only say that their key does not exist."""
         service = self._service
         history = service.history
-        results = map(history.result.value, np.flatnonzero(self._is_read & service.is_ok).tolist())
-        if any(result in (None, []) for result in results):
-            # This client reports a missing key as a successful read with an empty result.
-            return np.zeros_like(service.is_ok)
-
-        is_refused_read: Booleans = self._is_read & (history.outcome == FAIL_CODE)
+        is_refused_read = Refusals(service).may_mean_no_such_key
         if self._may_remove_keys:
             return is_refused_read
 
@@ -84,9 +80,7 @@ class UnrelatedFailures:
             return np.zeros_like(service.is_ok)
 
         is_write = service.history.took_effect & ~self._is_read
-        first_write_ns = _KeyGroups(service.key_codes).find_earliest(
-            service.ended_ns, among=is_write
-        )
+        first_write_ns = service.find_on_key(np.minimum, service.ended_ns, among=is_write)
         follows: Booleans = service.started_ns >= first_write_ns
         return follows
 
@@ -97,37 +91,16 @@ class UnrelatedFailures:
         The key existed in that time, even if the workload has operations that may remove keys.
         """
         service = self._service
-        groups = _KeyGroups(service.key_codes)
 
         # A write with an unknown outcome may be applied at any time, so nothing is surely after it.
         may_have_written = ~self._is_read & (service.history.outcome != FAIL_CODE)
         applied_by_ns = np.where(service.is_ok, service.ended_ns, NEVER)
-        last_write_ns = groups.find_latest(applied_by_ns, among=may_have_written)
-        last_read_ns = groups.find_latest(service.started_ns, among=self._is_read & service.is_ok)
+        last_write_ns = service.find_on_key(np.maximum, applied_by_ns, among=may_have_written)
+        last_read_ns = service.find_on_key(
+            np.maximum, service.started_ns, among=self._is_read & service.is_ok
+        )
 
         was_written = last_write_ns > 0
         is_after_writes = was_written & (service.started_ns >= last_write_ns)
         is_between: Booleans = is_after_writes & (service.ended_ns <= last_read_ns)
         return is_between
-
-
-class _KeyGroups:
-    """Answers questions such as "when was my key first written?" for all operations at once."""
-
-    def __init__(self, key_by_row: Integers) -> None:
-        keys, self._group_by_row = np.unique(key_by_row, return_inverse=True)
-        self._group_count = len(keys)
-
-    def find_earliest(self, times_ns: Integers, among: Booleans) -> Integers:
-        """Return for each row the earliest time of the marked rows on its key, or else `NEVER`."""
-        earliest_ns = np.full(self._group_count, NEVER, np.int64)
-        np.minimum.at(earliest_ns, self._group_by_row[among], times_ns[among])
-        by_row: Integers = earliest_ns[self._group_by_row]
-        return by_row
-
-    def find_latest(self, times_ns: Integers, among: Booleans) -> Integers:
-        """Return for each row the latest time of the marked rows on its key, or else 0."""
-        latest_ns = np.zeros(self._group_count, np.int64)
-        np.maximum.at(latest_ns, self._group_by_row[among], times_ns[among])
-        by_row: Integers = latest_ns[self._group_by_row]
-        return by_row

@@ -42,6 +42,7 @@ _TOPICS: Mapping[type, Mapping[str, tuple[str, ...]]] = {
             "survives_wipe",
             "kept_by_wipe",
             "survives_corruption",
+            "stops_on_corruption",
             "survives_failed_fsync",
         ),
         "[upgrades](../guides/deployments.md)": ("supports_upgrade", "can_roll_back"),

@@ -38,6 +38,7 @@ ADDED_NAMES: Mapping[str, tuple[str, ...]] = {
         "System.objectives",
         "System.promises_failover",
     ),
+    "0.10.0": ("System.stops_on_corruption",),
 }
 """For each release, its new names as "SPACE.NAME". The space is a base class, or "checker"."""
 

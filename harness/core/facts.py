@@ -109,6 +109,11 @@ class Facts:
         return self._facts.get("followers_refuse") is True
 
     @property
+    def stops_on_corruption(self) -> bool:
+        """Whether a node may stop serving once a fault has damaged its files."""
+        return self._facts.get("stops_on_corruption") is True
+
+    @property
     def persisted_kinds(self) -> Sequence[Value] | None:
         """The kinds of key (the part before "/") that survive a crash. None means all kinds."""
         return self._get("persisted", list)
@@ -265,6 +270,11 @@ class Facts:
     def has_retries(self) -> bool:
         """Whether the final phase retried the operations that had not worked since healing."""
         return "retries" in self._facts
+
+    @property
+    def has_samples(self) -> bool:
+        """Whether the final phase was to compare the share of failures with the usual one."""
+        return self._get_field("retries", "samples") is True
 
     @property
     def operation_timeout_s(self) -> float | None:

@@ -276,7 +276,11 @@ class Rule(Enum):
         "Something still failed, but the run cannot blame the system; the report says why. Blame "
         "needs {attempts} failures after the recovery bound, or failures throughout it that are "
         "at most {gap_share:.0%} of the bound apart. During the load, the probability that the "
-        "failures are a coincidence must be below {chance:g}.",
+        "failures are a coincidence must be below {chance:g}. A share of failures is worse once "
+        "it exceeds about twice the earlier one by {worse_share:.0%}; blame for that needs a "
+        "probability below {false_alarms:g}.",
+        worse_share=0.04,
+        false_alarms=1e-4,
         attempts=3,
         gap_share=1 / 3,
         chance=1e-9,  # a hunt looks at millions of series
@@ -284,14 +288,14 @@ class Rule(Enum):
     EXPLAINED_OUTAGE = Row(
         Stage.CHECKER,
         Action.EXCUSE,
-        "A node no longer serves because it was removed or damaged, or because others have taken "
-        "over. Or a daemon was down, which is judged separately.",
+        "A node no longer serves, but it was removed, or as many nodes serve as before the faults. "
+        "Or its files were damaged, and the system declares `stops_on_corruption`.",
     )
     EXCUSED_KEYS = Row(
         Stage.CHECKER,
         Action.WARN,
-        "Some keys are not served, but a fault damaged or erased files, or a daemon is down. Or "
-        "the keys were deleted, and this client returns `Fail` for missing keys.",
+        "Some keys cannot be read, but they were deleted, and this client returns `Fail` for "
+        "missing keys.",
     )
     OUTAGE_AT_END = Row(
         Stage.CHECKER,

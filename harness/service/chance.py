@@ -1,8 +1,10 @@
-"""Estimates how likely a series of failures is to be a coincidence.
+"""The statistical test of recovery: how likely so many failures are to be a coincidence.
 
-Healthy systems fail too, for example when transactions conflict. So a series is compared with a
-*baseline*: the answers and failures that came before it. Laplace's rule of succession says that
+Healthy systems fail too, for example when transactions conflict. So failures are compared with a
+*baseline*: the answers and failures that came before them. Laplace's rule of succession says that
 after f failures in n attempts, the next attempt fails with the probability (f + 1) / (n + 2).
+Applying it to one attempt after another gives the beta-binomial distribution. Its upper tail is the
+*chance* of the failures.
 
 After 8 answers and no failure, two failures in a row have the chance 1/10 * 2/11, or about 0.02.
 After 4 answers and 4 failures it is 5/10 * 6/11, or about 0.27.
@@ -16,7 +18,51 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.core.columns import Integers
+from splitbrain.core.columns import Booleans, Integers
+
+
+class Tally(NamedTuple):
+    """How many of some operations have failed."""
+
+    failures: int
+    attempts: int
+
+    @classmethod
+    def of(cls, has_failed: Booleans) -> Tally:
+        return cls(int(has_failed.sum()), len(has_failed))
+
+    @property
+    def share(self) -> float:
+        return self.failures / max(1, self.attempts)
+
+
+class Shares(NamedTuple):
+    """The failures of a sample, beside those of its baseline."""
+
+    sample: Tally
+    baseline: Tally
+
+
+def estimate_chance(sample: Tally, baseline: Tally) -> float:
+    """Return how likely a system that has not changed is to have at least a sample's failures."""
+    failures, attempts = sample
+    failure_weight = baseline.failures + 1
+    answer_weight = baseline.attempts - baseline.failures + 1
+    log_chance_of_all = _log_rising(failure_weight, attempts) - _log_rising(
+        failure_weight + answer_weight, attempts
+    )
+
+    # Go down from "all attempts fail". Each step turns one of the failures into an answer.
+    counts = np.arange(attempts, failures, -1)
+    answers = attempts - counts
+    ratios = counts * (answer_weight + answers) / ((answers + 1) * (failure_weight + counts - 1))
+    log_chances = log_chance_of_all + np.cumsum(np.log(ratios))
+    return math.exp(log_chance_of_all) + float(np.exp(log_chances).sum())
+
+
+def _log_rising(first: int, count: int) -> float:
+    """Return the logarithm of first * (first + 1) * ..., with `count` factors."""
+    return math.lgamma(first + count) - math.lgamma(first)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +76,7 @@ class Baseline:
         """Return how likely so many failures in a row are, by the sample up to a time."""
         answers = int(np.searchsorted(self.answers_ns, at_ns, "right"))
         failures = int(np.searchsorted(self.failures_ns, at_ns, "right"))
-        return estimate_series_chance(length, answers, failures)
+        return estimate_chance(Tally(length, length), Tally(failures, answers + failures))
 
 
 class Baselines(NamedTuple):
@@ -46,15 +92,3 @@ class Baselines(NamedTuple):
         the failures that faults caused, and the one without faults may have very few operations.
         """
         return min(baseline.estimate_chance(length, at_ns) for baseline in self)
-
-
-def estimate_series_chance(length: int, answers: int, failures: int) -> float:
-    """Return how likely so many failures in a row are, after these answers and failures.
-
-    It is Laplace's rule of succession, applied to one failure after another.
-    """
-    failed = failures + 1
-    tried = failures + answers + 2
-    # This is the product of (failed + i) / (tried + i) for i below `length`, in logarithms.
-    numerator = math.lgamma(failed + length) - math.lgamma(failed)
-    return math.exp(numerator - math.lgamma(tried + length) + math.lgamma(tried))

@@ -9,6 +9,9 @@ each whether it is excused, has failed, or is unproved. The final phase retries 
 until their recovery bound has passed, and the checker `recovery` reports what is left. Both ask
 this module, so a run waits for exactly what it is judged by.
 
+One success does not show that an item works as well as before. `comparison.py` decides that, and
+what it finds are the `partial_items`.
+
 An outage between two faults is over before the final phase, and so cannot be retried. It becomes an
 item only if enough operations of the load failed to prove it.
 
@@ -33,7 +36,6 @@ Branches that ask `legacy` concern only the plans of older releases.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -41,23 +43,15 @@ from functools import cached_property
 import numpy as np
 
 from splitbrain.core.columns import Booleans
-from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy
-from splitbrain.service.doubts import find_doubt
+from splitbrain.service.comparison import Comparer
+from splitbrain.service.doubts import ENDED_EARLY, find_doubt, find_doubt_of_share, guess_cause
 from splitbrain.service.exemptions import Circumstances, find_exemption
-from splitbrain.service.failover import others_serve
 from splitbrain.service.keys import find_key_outages
 from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
 from splitbrain.service.locks import find_stuck_locks
 from splitbrain.service.model import Outage, Service
-from splitbrain.service.usual_failures import (
-    are_failures_usual,
-)
-
-SCATTERED_SHARE = 0.05
-"""The share of operations in the last round of retries that must fail, on top of an allowance for
-the usual failures, to suggest that some keys are out of service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +93,28 @@ class Checklist:
         return [self._judge(outage) for outage in outages]
 
     @cached_property
+    def partial_items(self) -> Sequence[Item]:
+        """What answers, but fails more often than before the faults. None of it is excused."""
+        outages = Comparer(self.circumstances).find_partial_outages()
+        doubts = ((outage, find_doubt_of_share(self.circumstances, outage)) for outage in outages)
+        return [Item(it, Rule.UNPROVED_OUTAGE, why) if why else Item(it) for it, why in doubts]
+
+    @property
+    def are_failures_scattered(self) -> bool:
+        """Whether a proved partial outage hits most keys. One that seems dead is only unlucky."""
+        service = self.service
+        for outage in (item.outage for item in self.partial_items if item.rule is None):
+            meanwhile = slice(outage.rows[0], outage.rows[-1])
+            tried = service.key_codes[meanwhile][
+                service.select(outage.kind, outage.node)[meanwhile]
+            ]
+            # An operation without a key has a negative code.
+            keys = np.unique(tried[tried >= 0])
+            if 2 * np.isin(keys, service.key_codes[outage.rows]).sum() > len(keys):
+                return True
+        return False
+
+    @cached_property
     def failing_keys(self) -> Sequence[Outage]:
         """All outages of keys, including keys that the load no longer uses."""
         return [*find_key_outages(self.service)]
@@ -116,31 +132,20 @@ class Checklist:
     def _judge(self, outage: Outage) -> Item:
         """Decide whether an outage is excused, the system's fault, unproved, or still pending."""
         service = self.service
-        exemption = find_exemption(self.circumstances, outage)
-        if exemption is not None and not exemption.is_guess:
-            return Item(outage, exemption.rule, exemption.explain(outage))
+        if exemption := find_exemption(self.circumstances, outage):
+            return Item(outage, exemption.rule, exemption.reason)
 
-        # Once the recovery bound has passed, the system is to blame unless there is a doubt. An
-        # exemption that gets here is a *guess*: a possible excuse that is not confirmed. It counts
-        # as a doubt, and so leaves the outage unproved.
-        guess = None if exemption is None else exemption.explain(outage)
+        # Once the recovery bound has passed, the system is to blame unless there is a doubt.
+        guess = guess_cause(self.circumstances, outage)
         if outage.outlasts_bound and not legacy.has_too_few_failures(service, outage):
             doubt = guess or find_doubt(self.circumstances, outage)
             return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
 
-        return self._build_pending_item(outage, guess)
-
-    def _build_pending_item(self, outage: Outage, guess: str | None) -> Item:
-        """Return the item for an outage that more retries can still decide.
-
-        Its rule matters if the run ends before they do: `UNPROVED_OUTAGE` makes that run unknown,
-        and `OUTAGE_AT_END` only warns. guess: a possible excuse, for the report.
-        """
-        service = self.service
+        # More retries can still decide. The rule matters if the run ends before they do:
+        # `UNPROVED_OUTAGE` makes that run unknown, and `OUTAGE_AT_END` only warns.
         was_retried = service.is_final[outage.rows[-1]]
         if (was_retried or outage.is_significant) and not legacy.only_warns(service, outage):
-            why = guess or "the run could not go on trying for the recovery bound"
-            return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
+            return Item(outage, Rule.UNPROVED_OUTAGE, guess or ENDED_EARLY, is_pending=True)
         return Item(outage, Rule.OUTAGE_AT_END, "it was not retried", is_pending=True)
 
     def _list_scopes(self) -> Iterator[tuple[str | None, str | None]]:
@@ -172,7 +177,10 @@ class Checklist:
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
-        return outage.chance <= UNUSUAL_CHANCE and others_serve(self.service, outage.node, outage)
+        return outage.chance <= UNUSUAL_CHANCE and self._do_others_serve(outage)
+
+    def _do_others_serve(self, outage: Outage) -> bool:
+        return bool(self.circumstances.servers.list_others(outage))
 
     def _find_open_outages(self) -> Iterator[Outage]:
         """Yield the kinds and nodes that have not worked since healing, or have stopped again."""
@@ -190,7 +198,7 @@ class Checklist:
                 failing_everywhere.add(kind)
             # A whole node is singled out only if other nodes serve what fails there.
             is_whole_node = kind is None
-            if not is_whole_node or others_serve(self.service, str(node), outage):
+            if not is_whole_node or self._do_others_serve(outage):
                 yield outage
 
     def _find_open_outage(self, kind: str | None, node: str | None) -> Outage | None:
@@ -221,7 +229,10 @@ class Checklist:
 
         chance = service.estimate_chance(len(rows), successes, attempts & ~successes, worked_ns)
         outage = service.build_open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
-        return None if are_failures_usual(service, outage) else outage
+        # The load may happen to end with a few conflicts. They need no retry if the kind has worked
+        # since healing.
+        is_usual = outage.is_relapse and chance > UNUSUAL_CHANCE and not service.is_final[rows[-1]]
+        return None if is_usual else outage
 
     @cached_property
     def _reads_of_unreadable_keys(self) -> Booleans:
@@ -236,65 +247,16 @@ class Checklist:
         is_final_read = service.is_final & (service.started_ns < service.retry_start_ns)
         return is_final_read & np.isin(service.key_codes, unreadable_keys)
 
-    def _has_errors_among_refusals(self, kind: str) -> bool:
-        """Return whether keys got errors in the last round, where only refusals are usual.
-
-        If each shard has its own leader, even a healthy system refuses most requests. The errors of
-        a broken shard would then hardly change the share of failures, so they are counted here
-        without the refusals.
-        """
-        service = self.service
-        is_refusal = service.history.outcome == FAIL_CODE
-        is_error = ~service.is_proper_reply & ~is_refusal
-        first_fault_ns = service.quiet_periods[0].until_ns
-        before_faults = service.kind_masks[kind] & (service.ended_ns <= first_fault_ns)
-        had_only_refusals = is_refusal[before_faults].any() and not is_error[before_faults].any()
-        if not had_only_refusals:
-            return False
-
-        in_last_round = service.kind_masks[kind] & (
-            service.started_ns >= service.last_retry_round_ns
-        )
-        is_recent_error = is_error & in_last_round
-        errors = sum(int(is_recent_error[outage.rows].sum()) for outage in self.failing_keys)
-        return errors > SCATTERED_SHARE * int((in_last_round & ~is_refusal).sum())
-
     def _find_current_key_outages(self) -> Iterator[Outage]:
-        """Yield the outages of keys that failed in the final reads or the last round of retries.
+        """Yield the outages of keys that failed in the final reads, or repeatedly in the retries.
 
-        In the retries, a key is suspect if it has failed repeatedly. But a load that takes a new
-        key for each operation never tries a key twice. So a key is also suspect if its kind of
-        operation has failed unusually often across all keys.
+        Failures that are scattered over many keys are left to `comparison.py`.
         """
         service = self.service
-        often_failing_kinds = self._find_often_failing_kinds()
         for outage in self.failing_keys:
             failed_in_last_round = (
                 service.started_ns[outage.rows[-1]] >= service.last_retry_round_ns
             )
             is_beyond_chance = len(outage.rows) >= MIN_ATTEMPTS and outage.chance <= UNUSUAL_CHANCE
-            is_suspect = is_beyond_chance or outage.kind in often_failing_kinds
-            if (failed_in_last_round and is_suspect) or service.is_final_read_outage(outage):
+            if (failed_in_last_round and is_beyond_chance) or service.is_final_read_outage(outage):
                 yield outage
-
-    def _find_often_failing_kinds(self) -> set[str]:
-        """Return the kinds that failed far more often in the last round than when healthy.
-
-        The limit is twice the usual share of failures plus `SCATTERED_SHARE`. If 10% of the writes
-        failed on the healthy system, 25% must fail now.
-        """
-        service = self.service
-        in_last_round = service.started_ns >= service.last_retry_round_ns
-        failures_by_kind: Counter[str] = Counter()
-        for outage in self.failing_keys:
-            failures_by_kind[str(outage.kind)] += int(in_last_round[outage.rows].sum())
-
-        kinds = set()
-        for kind, failures in failures_by_kind.items():
-            successes = (in_last_round & service.kind_masks[kind] & service.is_ok).sum()
-            usual_share = service.measure_usual_failure_share(kind, at_serving_nodes=True)
-            suspect_share = SCATTERED_SHARE + 2 * usual_share
-            fails_often = failures >= suspect_share * (failures + successes)
-            if fails_often or self._has_errors_among_refusals(kind):
-                kinds.add(kind)
-        return kinds

@@ -1,6 +1,7 @@
 """Says why an outage that has outlasted the recovery bound is still no proof against the system.
 
-A doubt makes the run unknown, so its text says what would let the next run decide.
+A doubt makes the run unknown, so its text says what would let the next run decide. Everything that
+is inferred about an outage is in this module, and so none of it can make a run valid.
 
 An `Outage` is a series of failed operations (its `rows`). It may be limited to one kind of
 operation, such as `write`, to one node or to some keys; each of these fields is None if it is not
@@ -22,8 +23,6 @@ but has itself reported that it is not settled. That admission removes several d
 
 from __future__ import annotations
 
-import re
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans
@@ -33,21 +32,66 @@ from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.history import FAIL_CODE, INFO_CODE
 from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.value import canonical
-from splitbrain.service.exemptions import DECLARE_REFUSALS, Circumstances
+from splitbrain.service.comparison import FALSE_ALARMS
+from splitbrain.service.exemptions import Circumstances
+from splitbrain.service.keys import EVEN_SHARE
 from splitbrain.service.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.model import NEVER, NS, Outage, Service
 from splitbrain.service.node_events import find_failed_disks, suggest_restart
 
-_CONNECT_OR_PARSE_ERROR = re.compile(
-    r"^(?:no connection|cannot open|ValueError|JSONDecodeError|UnicodeDecodeError)\b"
+ENDED_EARLY = "the run could not go on trying for the recovery bound"
+_DECLARE_REFUSALS = (
+    "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
+    'operation, as in `Function(name="{kind}", writes=True)`'
 )
-"""How the harness records that a client could not connect, or could not parse a reply."""
+_DAEMON_EXITED = (
+    "a daemon exited during the run, which may be the cause: see its log; if it exits by design, "
+    "it needs `restarts=True`, and a recovery_bound_s that allows for that"
+)
 _CLIENT_RAISED = "the client raised that error, and may be at fault"
 _REFUSED_OR_LATE = "the system may have refused these rightly, or answered after the timeout"
 _NOTHING_LEFT_TO_TAKE = (
     "perhaps nothing was left to take: if that may last, declare "
     '`Function(name="{kind}", writes=True, may_be_refused=True)` instead of `takes=True`'
 )
+
+
+def guess_cause(run: Circumstances, outage: Outage) -> str | None:
+    """Return an event of the run that may have caused an outage without the system being wrong."""
+    nodes = run.nodes
+    if outage.node in nodes.damaged:
+        return (
+            "a fault had damaged its files: if a node may stop serving then, declare "
+            "`stops_on_corruption = True`"
+        )
+    if outage.keys is not None and nodes.damaged:
+        return "a fault had damaged files, which may have been the only copy"
+
+    # After the last fault the run starts a daemon again, so an earlier exit explains nothing there.
+    is_before_last_fault = outage.period.until_ns != NEVER
+    is_down = bool(nodes.down) if outage.node is None else outage.node in nodes.down
+    return _DAEMON_EXITED if is_down or (is_before_last_fault and nodes.exited) else None
+
+
+def find_doubt_of_share(run: Circumstances, outage: Outage) -> str | None:
+    """Return why a higher share of failures proves nothing, or None if the system is to blame."""
+    service = run.service
+    if not outage.outlasts_bound:
+        return ENDED_EARLY
+    if doubt := guess_cause(run, outage) or _doubt_failures(service, outage):
+        return doubt
+    if outage.chance > FALSE_ALARMS:
+        return "too few operations came before the first fault to be sure: raise --rate"
+
+    were_only_refused = not service.has_unknown_outcome[outage.rows].any()
+    if were_only_refused and outage.shares and outage.shares.baseline.share > EVEN_SHARE:
+        return (
+            "these may be conflicts, as before the faults: if so, declare the operation with "
+            "`may_be_refused=True`"
+        )
+    if run.has_raised[outage.rows].all():
+        return _CLIENT_RAISED
+    return "a fault had damaged files" if run.nodes.damaged else _doubt_disks(service)
 
 
 def find_doubt(run: Circumstances, outage: Outage) -> str | None:
@@ -59,7 +103,7 @@ def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     service = run.service
     if outage.is_stuck_lock:  # a lock is still refused after its confirmed release
         return _doubt_lock(service, outage)
-    if doubt := _doubt_failures(service, outage):
+    if doubt := _doubt_takeover(run, outage) or _doubt_failures(service, outage):
         return doubt
     if outage.keys is not None:
         return _doubt_key(run, outage)
@@ -68,6 +112,19 @@ def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     if outage.node is None:
         return _doubt_kind(run, outage)
     return _doubt_node(service, outage, outage.node)
+
+
+def _doubt_takeover(run: Circumstances, outage: Outage) -> str | None:
+    """Return a doubt if the failing node may be a former primary."""
+    is_of_node = outage.node is not None and outage.keys is None
+    if not is_of_node or not run.servers.may_have_swapped_parts(outage):
+        return None
+    if run.servers.still_leads(outage):
+        return f"{outage.node} still serves as a primary, so it seems broken: see its log"
+    return (
+        f"either {outage.node} is broken, or other nodes have taken over: if only the primary of a "
+        "key serves it, declare `followers_refuse = True`"
+    )
 
 
 def _doubt_failures(service: Service, outage: Outage) -> str | None:
@@ -102,7 +159,7 @@ def _explain_unclear_failures(service: Service, outage: Outage, *, is_last_clear
     # declaration, any refusal may be proper, so the advice is to add one.
     function = service.meanings[outage.kind]
     if not function.is_declared:
-        return DECLARE_REFUSALS.format(kind=outage.kind)
+        return _DECLARE_REFUSALS.format(kind=outage.kind)
 
     if not is_declared_by_workload(function):
         return _REFUSED_OR_LATE  # there is no advice for a built-in operation
@@ -143,14 +200,11 @@ def _doubt_kind(run: Circumstances, outage: Outage) -> str | None:
         return "not every node was asked, and perhaps only a primary serves that"
     if not service.had_faults:
         return "there was no fault, so the system may be full or set up wrongly"
-    # Such a daemon has exited for an excused reason, and the others may be unable to do without it.
-    if run.nodes.down_without_blame:
-        return "a daemon has exited"
 
     # After damage to files, the failures of the load must prove the outage by themselves.
     load_rows = outage.rows[~service.is_final[outage.rows]]
     if run.nodes.damaged and not service.outlasts_bound(load_rows, outage.from_ns):
-        return "a fault had damaged or erased files"
+        return "a fault had damaged files"
     return None
 
 
@@ -203,20 +257,21 @@ def _doubt_lock(service: Service, outage: Outage) -> str | None:
 def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
     """Return why the outage of one key proves nothing, or None."""
     service = run.service
-    if doubt := _doubt_errors_of_key(service, outage):
+    if doubt := _doubt_errors_of_key(run, outage):
         return doubt
     if service.is_unsettled_but_serving:
         return None  # the system itself says that something is wrong
     # The reads are refused, and some operation on this key may have removed it.
-    if run.refusals.find_removing_kinds(outage):
+    if run.refusals.may_be_removed(outage):
         return "the key may have been deleted: return `Ok(None)` for such a key"
     if not (service.had_faults or service.is_final_read_outage(outage)):
         return "there was no fault, so the key may be full"
     return _doubt_disks(service)
 
 
-def _doubt_errors_of_key(service: Service, outage: Outage) -> str | None:
+def _doubt_errors_of_key(run: Circumstances, outage: Outage) -> str | None:
     """Return a doubt if timeouts, or errors in the client, may explain why a key fails."""
+    service = run.service
     rows = outage.rows
     key = outage.keys[0] if outage.keys else None
 
@@ -228,7 +283,7 @@ def _doubt_errors_of_key(service: Service, outage: Outage) -> str | None:
         rows = rows[
             service.ended_ns[rows] - service.started_ns[rows] <= service.fast_reply_limit_ns
         ]
-        if len(rows) and service.select_by_error(_CONNECT_OR_PARSE_ERROR)[rows].all():
+        if len(rows) and run.has_raised[rows].all():
             return _CLIENT_RAISED
 
     # The errors that count must come from every node concerned, and outlast the bound.

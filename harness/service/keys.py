@@ -158,7 +158,8 @@ def _do_nodes_serve_all_keys(service: Service, kind: str) -> bool:
     A kind that the load never used is judged by the load as a whole.
     """
     is_unused_in_load = service.is_final[service.kind_masks[kind]].all()
-    return service.measure_usual_failure_share(None if is_unused_in_load else kind) <= EVEN_SHARE
+    judged_kind = None if is_unused_in_load else kind
+    return service.measure_usual_failure_share(judged_kind, at_serving_nodes=False) <= EVEN_SHARE
 
 
 def _keep_last_phase(service: Service, rows: Integers) -> Integers:

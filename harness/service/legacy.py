@@ -107,9 +107,14 @@ def skips_users_checkers(evidence: Evidence) -> bool:
 # How its run is judged.
 
 
-def keeps_stored_verdict(plan: Plan, checker: str) -> bool:
-    """Return whether `check` keeps a stored verdict, because today's rules need retries."""
-    return not plan.retries and checker in ("recovery", "stats")
+def keeps_stored_verdict(plan: Plan, evidence: Evidence, checker: str) -> bool:
+    """Return whether `check` keeps a stored verdict, because today's rules need more operations.
+
+    They need the retries, and the samples that runs up to 0.9.0 did not take.
+    """
+    if checker == "recovery":
+        return not Facts(evidence.facts).has_samples
+    return not plan.retries and checker == "stats"
 
 
 def accepts_refusals(service: Service) -> bool:
@@ -117,15 +122,6 @@ def accepts_refusals(service: Service) -> bool:
 
     That includes refusing a lock that nobody has ever acquired, which newer runs count as a
     failure.
-    """
-    return _lacks_retries(service.evidence)
-
-
-def trusts_guesses(service: Service) -> bool:
-    """Return whether a plausible but unconfirmed explanation is enough to excuse an outage.
-
-    For example, a node that refuses writes looks like a replaced leader, but the system has not
-    declared that followers refuse. An older run excuses that outage, and does not wait for its end.
     """
     return _lacks_retries(service.evidence)
 
@@ -157,20 +153,11 @@ def only_warns(service: Service, outage: Outage) -> bool:
     """
     if not _lacks_retries(service.evidence):
         return False
-    is_long_at_all_nodes = outage.node is None and outage.length_s > service.bound_s
+    is_long = service.started_ns[outage.rows[-1]] > outage.from_ns + service.bound_ns
+    is_long_at_all_nodes = outage.node is None and is_long
     return not (
         is_long_at_all_nodes and outage.is_significant and _has_convincing_failures(service, outage)
     )
-
-
-def treats_failures_as_normal(outage: Outage, *, mostly_fails: bool) -> bool:
-    """Return whether a run that `retries_only_reads` treats its last failures as normal.
-
-    It does if two conditions hold. First, the operation has succeeded since healing (`is_relapse`),
-    or usually fails more than half of the time anyway (`mostly_fails`). Second, so many failures in
-    a row are plausible at its earlier rate of failures (`chance` is their probability).
-    """
-    return (outage.is_relapse or mostly_fails) and outage.chance > UNUSUAL_CHANCE
 
 
 def _has_convincing_failures(service: Service, outage: Outage) -> bool:

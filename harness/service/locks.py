@@ -36,7 +36,7 @@ def find_stuck_locks(service: Service) -> Iterator[Outage]:
 
     is_declined_outside_faults = _select_declined(service) & service.met_no_fault
     took_effect = service.history.took_effect
-    for rows in _group_rows_by_key(service.key_codes):
+    for rows in _group_rows_by_key(service):
         attempts = _find_attempts_since_release(service, rows, took_effect)
         if is_declined_outside_faults[attempts].sum() < MIN_ATTEMPTS:
             continue
@@ -66,10 +66,10 @@ def _select_declined(service: Service) -> Booleans:
     return is_refused
 
 
-def _group_rows_by_key(keys: Integers) -> Iterator[Integers]:
+def _group_rows_by_key(service: Service) -> Iterator[Integers]:
     """Yield the rows of each key, in the order of the history."""
-    sorted_rows = np.argsort(keys, kind="stable")
-    group_starts = np.flatnonzero(np.diff(keys[sorted_rows])) + 1
+    sorted_rows = service.sort_by_key(np.arange(len(service.history)))
+    group_starts = np.flatnonzero(np.diff(service.key_codes[sorted_rows])) + 1
     yield from np.split(sorted_rows, group_starts)
 
 

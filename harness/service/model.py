@@ -20,7 +20,6 @@ counts from that healing.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -35,13 +34,14 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives, sort_by_beginning
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
+from splitbrain.core.load_meter import LoadMeter
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Function
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service import legacy
-from splitbrain.service.chance import Baseline, Baselines
+from splitbrain.service.chance import Baseline, Baselines, Shares, Tally
 from splitbrain.service.kinds import (
     MIN_ATTEMPTS,
     MIN_FAILURES_IN_A_ROW,
@@ -86,7 +86,7 @@ class Outage:
     """When the outage began: at the start of its quiet period, or, if an operation was answered in
     that period, at the start of the first failure."""
     length_s: float
-    """The time from `from_ns` until the last failure began."""
+    """As `LoadMeter` measures it."""
     outlasts_bound: bool
     served_again_ns: int | None
     """When there was an answer again, if there was."""
@@ -98,6 +98,8 @@ class Outage:
     """Whether service came back after the last healing, and then failed until the run ended."""
     is_stuck_lock: bool = False
     """Whether its key is a lock that is refused after its confirmed release."""
+    shares: Shares | None = None
+    """Set for a *partial* outage, which does have answers between its failures."""
 
     @property
     def is_open(self) -> bool:
@@ -151,6 +153,8 @@ class Service:
         self.started_ns = history.start_ns
         self.ended_ns = history.end_ns.items
         self.is_ok: Booleans = history.outcome == OK_CODE
+        self.has_unknown_outcome: Booleans = history.outcome == INFO_CODE
+        self.meter = LoadMeter(evidence)
         self.faults = fault_lives(evidence.faults)
         self.final_start_ns = evidence.phase_start_ns("final") or NEVER
         self.retry_start_ns = evidence.phase_start_ns("retry") or NEVER
@@ -159,9 +163,7 @@ class Service:
         self.has_ended = history.end_ns.present
         self.meanings = Meanings.of(evidence.facts)
         self.final_record = FinalRecord.from_facts(evidence.facts)
-        self._usual_shares: dict[tuple[str | None, str | None, bool], float] = {}
         self._serving_nodes: dict[str, Sequence[str]] = {}
-        self._error_matches: dict[re.Pattern[str], Booleans] = {}
 
     # Periods and phases.
 
@@ -283,21 +285,24 @@ class Service:
     # The node, kind and key of each operation.
 
     @cached_property
-    def node_masks(self) -> Mapping[str, Booleans]:
-        """The operations of each node's clients, also if a leader answered them.
-
-        It is empty for runs that did not record their clients.
-        """
+    def node_indexes(self) -> Integers:
+        """A number for the node of each operation's client, also if a leader answered it."""
         facts = Facts(self.evidence.facts)
-        concurrency = facts.concurrency or 0
-        nodes = facts.client_nodes
-        if nodes and concurrency > 0:
-            # A process number modulo the concurrency is its client. Clients get the nodes in turn.
-            node_indexes = self.history.process % concurrency % len(nodes)
-            return {
-                str(node): node_indexes == index for index, node in enumerate(nodes[:concurrency])
-            }
-        return {}
+        # A process number modulo the concurrency is its client. Clients get the nodes in turn.
+        return self.history.process % (facts.concurrency or 1) % len(facts.client_nodes or [None])
+
+    @cached_property
+    def node_masks(self) -> Mapping[str, Booleans]:
+        """The operations of each node's clients; empty if the run did not record its clients."""
+        facts = Facts(self.evidence.facts)
+        nodes = (facts.client_nodes or ())[: max(0, facts.concurrency or 0)]
+        return {str(node): self.node_indexes == index for index, node in enumerate(nodes)}
+
+    def rank_nodes(self, rows: Integers, has_failed: Booleans) -> Mapping[str, Integers]:
+        """Group operations by node. The node with the lowest share of failures comes first."""
+        groups = [(node, rows[at_node[rows]]) for node, at_node in self.node_masks.items()]
+        groups.sort(key=lambda group: Tally.of(has_failed[group[1]]).share)
+        return {node: node_rows for node, node_rows in groups if len(node_rows)}
 
     @cached_property
     def kind_masks(self) -> Mapping[str, Booleans]:
@@ -308,6 +313,21 @@ class Service:
     def key_codes(self) -> Integers:
         """A number for the key of each operation."""
         return self.history.key.codes().items.astype(np.int64)
+
+    def sort_by_key(self, rows: Integers) -> Integers:
+        """Return operations with those of each key together, and otherwise in the same order."""
+        return rows[np.argsort(self.key_codes[rows], kind="stable")]
+
+    def find_on_key(self, reduce: np.ufunc, times_ns: Integers, among: Booleans) -> Integers:
+        """Return for each operation the earliest or latest time of some operations on its key.
+
+        reduce: `np.minimum` or `np.maximum`. If the key has no such operation, the time is `NEVER`
+            for the first, and 0 for the second.
+        """
+        keys, key_indexes = np.unique(self.key_codes, return_inverse=True)
+        by_key = np.full(len(keys), NEVER if reduce is np.minimum else 0, np.int64)
+        reduce.at(by_key, key_indexes[among], times_ns[among])
+        return by_key[key_indexes]
 
     def select(self, kind: str | None, node: str | None) -> Booleans:
         """Return the operations of a kind at a node; None stands for all."""
@@ -360,6 +380,22 @@ class Service:
         is_unused: Booleans = changes_by_others == 0
         return is_unused
 
+    @cached_property
+    def is_before_faults(self) -> Booleans:
+        """The operations of the load from its first answer, after any election, until a fault."""
+        period = self.quiet_periods[0]
+        is_early = self.has_ended & (self.started_ns >= period.from_ns) & ~self.is_final
+        is_early &= self.ended_ns <= period.until_ns
+        first_answer_ns = self.started_ns[is_early & self.is_proper_reply].min(initial=NEVER)
+        is_before_faults: Booleans = is_early & (self.started_ns >= first_answer_ns)
+        return is_before_faults
+
+    @property
+    def usual_interval_ns(self) -> int:
+        """The mean time between two operations before the faults; 0 if there were none."""
+        started_ns = self.started_ns[self.is_before_faults]
+        return int(np.ptp(started_ns)) // len(started_ns) if len(started_ns) else 0
+
     def find_serving_nodes(self, kind: str) -> Sequence[str]:
         """Return the nodes at which a kind has succeeded in the final phase."""
         if kind not in self._serving_nodes:
@@ -369,41 +405,23 @@ class Service:
             ]
         return self._serving_nodes[kind]
 
-    def measure_usual_failure_share(
-        self, kind: str | None, node: str | None = None, *, at_serving_nodes: bool = False
-    ) -> float:
+    def measure_usual_failure_share(self, kind: str | None, *, at_serving_nodes: bool) -> float:
         """Return the share of a kind's operations that failed on the healthy system.
 
-        The sample is the load from its first success until the first fault. If that has fewer than
-        `LEAST_SAMPLE` operations, those in the quiet periods between faults are added.
+        The sample is the load before the faults. If that has fewer than `LEAST_SAMPLE` operations,
+        those in the quiet periods between faults are added.
 
         at_serving_nodes: leave out the nodes that never served this kind, such as followers.
         """
-        cache_key = (kind, node, at_serving_nodes)
-        if cache_key not in self._usual_shares:
-            sample = self._select_healthy_load(kind, node, at_serving_nodes=at_serving_nodes)
-            failures = int((sample & ~self.is_ok).sum())
-            self._usual_shares[cache_key] = failures / max(1, int(sample.sum()))
-        return self._usual_shares[cache_key]
-
-    def _select_healthy_load(
-        self, kind: str | None, node: str | None, *, at_serving_nodes: bool
-    ) -> Booleans:
-        """Return the sample by which `measure_usual_failure_share` judges the healthy system."""
-        attempts = self.select(kind, node) & self.met_no_fault & self.has_ended & ~self.is_final
-        successes = self.select(kind, None) & self.is_ok & ~self.is_final
-        if successes.any():
-            first_success_row = successes.argmax()
-            attempts &= self.started_ns >= self.started_ns[first_success_row]
-
-        sample: Booleans = attempts & (self.ended_ns <= self.quiet_periods[0].until_ns)
+        is_kind = self.select(kind, None)
+        sample = is_kind & self.is_before_faults
         if sample.sum() < LEAST_SAMPLE:
-            sample |= attempts & (self.ended_ns <= self.healed_ns)
-        if at_serving_nodes:
-            for at_node in self.node_masks.values():
-                if not self.is_ok[sample & at_node].any():
-                    sample &= ~at_node
-        return sample
+            is_between_faults = self.met_no_fault & (self.ended_ns <= self.healed_ns)
+            sample |= is_kind & is_between_faults & (self.ended_ns > self.quiet_periods[0].until_ns)
+        for at_node in self.node_masks.values():
+            if at_serving_nodes and not self.is_ok[sample & at_node].any():
+                sample &= ~at_node
+        return Tally.of(~self.is_ok[sample]).share
 
     @cached_property
     def late_successes(self) -> Sequence[tuple[int, Value]]:
@@ -413,6 +431,10 @@ class Service:
             for _, note in self.evidence.notes
             if isinstance(note.data, dict) and note.data.get("outcome") == "ok"
         ]
+
+    @cached_property
+    def succeeded_late(self) -> Booleans:
+        return np.isin(self.history.invoke_index, np.array([it for _, it in self.late_successes]))
 
     @cached_property
     def ended_without_client_bug(self) -> Booleans:
@@ -433,12 +455,7 @@ class Service:
                 failed |= self._select_refused_new_locks(kind)
 
         # An operation that succeeded after its timeout shows a slow system, not an outage.
-        succeeded_late = np.array([invoke for _, invoke in self.late_successes])
-        return (
-            failed
-            & self.ended_without_client_bug
-            & ~np.isin(self.history.invoke_index, succeeded_late)
-        )
+        return failed & self.ended_without_client_bug & ~self.succeeded_late
 
     def _must_grant_new_locks(self, kind: str) -> bool:
         """Return whether a kind takes locks, and has been seen to succeed on a key that was new.
@@ -481,13 +498,6 @@ class Service:
         match, and so does not show an outage.
         """
         return bool((self.kind_masks[kind] & self.is_ok & ~self.history.applied).any())
-
-    def select_by_error(self, pattern: re.Pattern[str]) -> Booleans:
-        """Return the operations whose error matches."""
-        # The result is cached, because each failure may have a text of its own.
-        if pattern not in self._error_matches:
-            self._error_matches[pattern] = _select_errors(self.history, pattern.search)
-        return self._error_matches[pattern].copy()
 
     # Outages.
 
@@ -551,13 +561,13 @@ class Service:
 
         answered = is_kind & self.ended_without_client_bug & ~self.shows_outage
         from_ns = int(self.ended_ns[answered].max(initial=since_ns))
-        failures_ns = self.started_ns[is_kind & ~answered & (self.started_ns >= from_ns)]
+        rows = np.flatnonzero(is_kind & ~answered & (self.started_ns >= from_ns))
         marks_refusals = self.marks_refusals(kind)
         if not are_attempts_conclusive(
-            self.meanings[kind], len(failures_ns), marks_refusals=marks_refusals
+            self.meanings[kind], len(rows), marks_refusals=marks_refusals
         ):
             return None
-        return int(failures_ns.max() - failures_ns.min()) / NS
+        return self.meter.measure_outage_s(rows, NEVER)
 
     def find_outages(
         self, *, kind: str | None = None, node: str | None = None, until_ns: int = NEVER
@@ -578,16 +588,14 @@ class Service:
         for series in self._split_into_series(
             failed & self.met_no_fault, baselines.overall.answers_ns
         ):
-            yield Outage(
-                kind=kind,
-                node=node,
-                rows=series.rows,
-                period=series.period,
-                from_ns=series.from_ns,
-                length_s=(int(self.started_ns[series.rows[-1]]) - series.from_ns) / NS,
-                outlasts_bound=self.outlasts_bound(series.rows, series.from_ns),
-                served_again_ns=series.next_answer_ns,
+            yield self.build_outage(
+                kind,
+                node,
+                series.rows,
+                series.period,
+                series.from_ns,
                 chance=baselines.estimate_chance(len(series.rows), series.previous_answer_ns),
+                served_again_ns=series.next_answer_ns,
             )
 
     def build_open_outage(
@@ -609,17 +617,31 @@ class Service:
             from_ns = self.healed_ns
         else:
             from_ns = first_failure_ns
+        outage = self.build_outage(kind, node, rows, self.quiet_periods[-1], from_ns, chance=chance)
+        return replace(outage, is_relapse=is_relapse)
+
+    def build_outage(
+        self,
+        kind: str | None,
+        node: str | None,
+        rows: Integers,
+        period: QuietPeriod,
+        from_ns: int,
+        *,
+        chance: float,
+        served_again_ns: int | None = None,
+    ) -> Outage:
+        """Return the outage of some failures. The arguments are its fields."""
         return Outage(
             kind=kind,
             node=node,
             rows=rows,
-            period=self.quiet_periods[-1],
+            period=period,
             from_ns=from_ns,
-            length_s=(int(self.started_ns[rows[-1]]) - from_ns) / NS,
+            length_s=self.meter.measure_outage_s(rows, served_again_ns or NEVER),
             outlasts_bound=self.outlasts_bound(rows, from_ns),
-            served_again_ns=None,
+            served_again_ns=served_again_ns,
             chance=chance,
-            is_relapse=is_relapse,
         )
 
     def _suggests_outage_since_healing(self, first_failure_ns: int) -> bool:
@@ -723,12 +745,20 @@ def _find_constant_slices(first: Integers, second: Integers) -> tuple[Integers, 
     return np.append(0, boundaries), np.append(boundaries, len(first))
 
 
+def keep_last_of_each(rows: Integers, column: Integers) -> Integers:
+    """Return the last of these rows for each value that they have in a column, in their order."""
+    # `np.unique` finds the first occurrence of each value, so the rows are reversed for it.
+    latest_first = rows[::-1]
+    _, positions = np.unique(column[latest_first], return_index=True)
+    return np.sort(latest_first[positions])
+
+
 def select_client_bugs(history: History) -> Booleans:
     """Return the operations that ended with a programming error in the client."""
-    return _select_errors(history, is_programming_error)
+    return select_errors(history, is_programming_error)
 
 
-def _select_errors(history: History, test: Callable[[str], object]) -> Booleans:
+def select_errors(history: History, test: Callable[[str], object]) -> Booleans:
     """Return the operations whose error passes a test. Each distinct text is tested once."""
     errors = history.error
     passes_by_code = [bool(test(str(from_canonical(text)))) for text in errors.dictionary]

@@ -12,9 +12,9 @@ from functools import cached_property
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.facts import Facts
-from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.fault_history import find_erased_nodes, nodes_hit
 from splitbrain.core.rules import Rule, recorded_rules
-from splitbrain.service.model import NEVER, Outage, Service
+from splitbrain.service.model import NEVER, Service
 
 _EXIT_MARKS = ("ended by itself", "ends by itself")
 """What the harness writes to the log of a daemon that exits."""
@@ -22,12 +22,7 @@ RESTART_MARK = "splitbrain: it ended by itself, and was started again"
 
 
 class NodeEvents:
-    """The nodes of one run, by what has happened to them.
-
-    Four properties are about daemons that stopped. `down_at_end` and `down_without_blame` come from
-    the rules that the controller recorded, and exempt a node from serving. `exited` and
-    `exited_without_restart` come from the daemons' logs, and cover exits at any time of the run.
-    """
+    """The nodes of one run, by what has happened to them. A stopped daemon exempts no node."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -39,20 +34,16 @@ class NodeEvents:
         return [node for node in self._service.node_masks if node not in self.exempt]
 
     @cached_property
-    def exempt(self) -> set[str | None]:
-        """The nodes that need not serve after healing."""
-        return {
-            *self.down_without_blame,
-            *self.down_at_end,
-            *self.damaged,
-            *self.removed,
-            *self.left_cluster,
-        }
+    def exempt(self) -> set[str]:
+        """The nodes that need not serve after healing: the test or the user has said so."""
+        may_stop = Facts(self._service.evidence.facts).stops_on_corruption
+        return {*self.removed, *self.left_cluster, *(self.damaged if may_stop else ())}
 
     @cached_property
     def damaged(self) -> Collection[str]:
-        """The nodes whose files a fault has damaged or erased."""
-        return nodes_hit(self._service.faults, Effect.DAMAGES_FILES, Effect.LOSES_ALL_DATA)
+        """The nodes whose files a fault has damaged, or erased without the system's promise."""
+        faults = self._service.faults
+        return nodes_hit(faults, Effect.DAMAGES_FILES) | find_erased_nodes(faults)
 
     @cached_property
     def removed(self) -> Collection[str]:
@@ -71,17 +62,12 @@ class NodeEvents:
         return {str(leave.key) for leave in leaves if leave.may_take_effect}
 
     @cached_property
-    def down_at_end(self) -> set[str | None]:
-        """The nodes with a daemon that stays down, although the run tried to start it."""
-        return self._find_nodes(Rule.DOWN_DAEMON)
-
-    @cached_property
-    def down_without_blame(self) -> set[str | None]:
-        """The nodes with a daemon that had exited by the end of the run, but is not blamed.
-
-        For example, a fault may have damaged its files.
-        """
-        return self._find_nodes(Rule.ENDED_DAEMON)
+    def down(self) -> set[str | None]:
+        """The nodes with a daemon that did not run at the end of the run."""
+        notes = self._service.evidence.notes
+        return {
+            record.node for record in recorded_rules(notes, Rule.DOWN_DAEMON, Rule.ENDED_DAEMON)
+        }
 
     @cached_property
     def exited(self) -> set[str]:
@@ -91,35 +77,6 @@ class NodeEvents:
             if any(mark in piece for piece in log.pieces() for mark in _EXIT_MARKS):
                 nodes.add(log.node)
         return nodes
-
-    @cached_property
-    def exited_without_restart(self) -> set[str]:
-        """The nodes with a daemon that exited by itself, and was not started again at once."""
-        nodes = set()
-        for log in self._service.evidence.logs or ():
-            exits = 0
-            restarts = 0
-            for piece in log.pieces():
-                restarts += piece.count(RESTART_MARK)
-                # The mark of a restart contains the words of an exit, so it is removed first.
-                exits += sum(map(piece.replace(RESTART_MARK, "").count, _EXIT_MARKS))
-            if exits > restarts:
-                nodes.add(log.node)
-        return nodes
-
-    def find_restarted(self, outage: Outage) -> Collection[str]:
-        """Return the nodes whose daemons a fault may have restarted while an outage lasted.
-
-        An outage is observed in a period without faults, but may outlast it. This considers the
-        faults that began after that period, and before the system served again. Disk errors count
-        too, since a daemon that exits after them is started again when they are healed.
-        """
-        meanwhile = range(outage.period.until_ns, outage.served_again_ns or NEVER)
-        faults = [fault for fault in self._service.faults if (fault.begun_ns or 0) in meanwhile]
-        return nodes_hit(faults, Effect.ENDS_PROCESS, Effect.DENIES_WRITES)
-
-    def _find_nodes(self, rule: Rule) -> set[str | None]:
-        return {record.node for record in recorded_rules(self._service.evidence.notes, rule)}
 
 
 def find_failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:

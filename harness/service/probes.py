@@ -6,17 +6,17 @@ succeed at n2" or "a read of key 7 must succeed". It comes with *examples*: earl
 which the retries are made. The *kind* of an operation is its name, such as `read`; transactions are
 split into those that write and those that only read.
 
-Probes cover what is failing, and what nobody has tried since the system became whole again. That
-moment is `Service.rejoined_ns`, when the last node came back. It may be later than `healed_ns`, the
-end of the last fault. Successes in between prove little, because it is often the return of a node
-that does the harm.
+Probes cover what is failing, and the nodes that nobody has tried since the system became whole
+again. That moment is `Service.rejoined_ns`, when the last node came back. It may be later than
+`healed_ns`, the end of the last fault. Successes in between prove little, because it is often the
+return of a node that does the harm. After these retries, a *sample* of probes goes to each node.
 
 Variables such as `is_kind` are masks, with one element for each row of the history.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -26,13 +26,11 @@ from splitbrain.core.generator import Invocation
 from splitbrain.core.operation import RELEASE
 from splitbrain.core.value import canonical
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.exemptions import find_exemption
-from splitbrain.service.model import Service
+from splitbrain.service.exemptions import Circumstances, find_exemption
+from splitbrain.service.model import Service, keep_last_of_each
 
 SAMPLED_KEYS = 64
-"""How many keys each kind of write is tried on. All of them would take as long as the load."""
-SAMPLED_IF_CONDITIONAL = 16
-"""The number of keys for a write that may be refused, such as a compare-and-set."""
+"""How many keys the first sample has. All of them would take as long as the load."""
 EXAMPLES = 16
 """How many earlier operations a probe gets as examples."""
 
@@ -67,13 +65,16 @@ def plan_node_probes(checklist: Checklist) -> Iterator[Probe]:
     failing_nodes = {outage.node for outage in unexcused if outage.kind is None and outage.is_open}
 
     since_rejoin = service.started_ns >= service.rejoined_ns
-    for kind, is_kind in _list_kinds_to_retry(service):
+    # An attempt in the final phase always counts. An earlier one counts only if it took effect.
+    counts_as_test = service.is_final | service.history.took_effect
+    for kind, is_kind in list_kinds_to_retry(service):
         recent_attempts = is_kind & since_rejoin
-        tried_nodes = _find_tried_nodes(service, recent_attempts)
         nodes_to_probe = [
             node
             for node in _list_nodes_to_ask(checklist, recent_attempts)
-            if kind in failing_kinds or node in failing_nodes or node not in tried_nodes
+            if kind in failing_kinds
+            or node in failing_nodes
+            or not (recent_attempts & counts_as_test & service.node_masks[node]).any()
         ]
         if not nodes_to_probe:
             continue
@@ -83,15 +84,6 @@ def plan_node_probes(checklist: Checklist) -> Iterator[Probe]:
         for node_index, node in enumerate(nodes_to_probe):
             offset = node_index % len(examples)
             yield Probe(kind, [*examples[offset:], *examples[:offset]], node)
-
-
-def _find_tried_nodes(service: Service, attempts: Booleans) -> set[str]:
-    """Return the nodes at which one of these attempts counts as a test.
-
-    An attempt in the final phase always counts. An earlier one counts only if it took effect.
-    """
-    counted = attempts & (service.is_final | service.history.took_effect)
-    return {node for node, at_node in service.node_masks.items() if counted[at_node].any()}
 
 
 def _list_nodes_to_ask(checklist: Checklist, attempts: Booleans) -> Collection[str]:
@@ -112,11 +104,7 @@ def plan_failing_key_probes(checklist: Checklist) -> Iterator[Probe]:
         if outage.outlasts_bound:
             continue  # the key has had the whole recovery bound, so more retries decide nothing
 
-        # An exemption is a reason why the key need not work. If that reason is only a guess, it
-        # makes the run unknown. So the key is still retried, since a success would remove the
-        # doubt.
-        exemption = find_exemption(checklist.circumstances, outage)
-        if exemption is None or exemption.is_guess:
+        if find_exemption(checklist.circumstances, outage) is None:
             example = checklist.service.get_invocation(int(outage.rows[-1]))
             keys = frozenset(map(canonical, outage.keys or ()))
             yield Probe(str(outage.kind), [example], outage.node, keys)
@@ -130,62 +118,77 @@ def plan_stuck_lock_probes(checklist: Checklist) -> Iterator[Probe]:
     outages = [
         item.outage for item in checklist.items if item.outage.is_stuck_lock and item.is_pending
     ]
-    for outage in outages[:SAMPLED_IF_CONDITIONAL]:
+    for outage in outages[:EXAMPLES]:
         acquire = checklist.service.get_invocation(int(outage.rows[-1]))
         release = Invocation(RELEASE.name, acquire.key)
         keys = frozenset(map(canonical, outage.keys or ()))
         yield Probe(acquire.f, [acquire], keys=keys, steps=[acquire, release])
 
 
-def plan_untried_key_probes(service: Service, *, only_failed: bool) -> Iterator[Probe]:
-    """Yield probes for a sample of the keys on which a kind has not worked since `rejoined_ns`.
+def plan_sample(
+    run: Circumstances, sizes: Mapping[str, int], *, is_first: bool, spares_keys: bool
+) -> list[Probe]:
+    """Return the probes of a sample, in an order in which any first part covers all nodes evenly.
 
-    Up to half of a kind's sample are keys whose last attempt came after that time and failed. The
-    sample is filled up with keys that have had no attempt since then.
-
-    only_failed: retry writes only on the keys that have failed. If the replicas of an untried key
-    differ, overwriting it would remove that difference before the system's dump can show it.
+    sizes: how many attempts each node gets, by kind.
+    is_first: ask only the nodes that serve. Later samples ask all, since the primary may change.
+    spares_keys: write only to keys that were written since the final reads. If the replicas of
+        another key differ, a write would remove that difference before a dump can show it.
     """
+    service = run.service
     since_rejoin = service.started_ns >= service.rejoined_ns
-    for kind, is_kind in _list_kinds_to_retry(service):
-        function = service.meanings[kind]
-        if function.only_reads and service.rejoined_ns <= service.final_start_ns:
-            continue  # the final reads began after the rejoin, so they have tested these keys
-
-        is_conditional = function.is_declared and function.may_be_refused
-        sample_size = SAMPLED_IF_CONDITIONAL if is_conditional else SAMPLED_KEYS
-        last_rows = _find_last_on_each_key(service, is_kind)
-        # A proper reply is a success, or a refusal that a healthy system gives too.
-        has_failed_since = since_rejoin[last_rows] & ~service.is_proper_reply[last_rows]
-        sampled_rows = _sample(last_rows[has_failed_since], sample_size // 2)
-        if function.only_reads or not only_failed:
-            untried_rows = last_rows[~since_rejoin[last_rows]]
-            sampled_rows += _sample(untried_rows, sample_size - len(sampled_rows))
-        yield from _probe_keys_once(service, kind, sampled_rows)
+    attempts: list[tuple[int, Probe]] = []
+    for kind, size in sizes.items():
+        examples = _choose_sampled_keys(run, kind, is_first=is_first, spares_keys=spares_keys)
+        answers = service.kind_masks[kind] & service.is_proper_reply & since_rejoin
+        serving = [node for node, at_node in service.node_masks.items() if at_node[answers].any()]
+        nodes = serving if is_first and serving else run.nodes.expected_to_serve
+        for index, node in enumerate(nodes):
+            offset = index * len(examples) // len(nodes)  # the nodes begin with different keys
+            attempts += [
+                (turn, Probe(kind, [examples[(offset + turn) % len(examples)]], node))
+                for turn in range(size)
+            ]
+    return [probe for _, probe in sorted(attempts, key=lambda attempt: attempt[0])]
 
 
-def _probe_keys_once(service: Service, kind: str, rows: Sequence[int]) -> Iterator[Probe]:
-    """Yield probes for the keys of these operations, with each key in only one probe."""
-    probed_keys: set[str] = set()
-    for row in rows:
-        new_keys = frozenset(map(canonical, service.list_keys(row))) - probed_keys
-        if new_keys:
-            probed_keys |= new_keys
-            yield Probe(kind, [service.get_invocation(row)], keys=new_keys)
+def _choose_sampled_keys(
+    run: Circumstances, kind: str, *, is_first: bool, spares_keys: bool
+) -> Sequence[Invocation]:
+    """Return an earlier operation for each key of a sample.
+
+    Up to three quarters are keys that have failed since `rejoined_ns`, which finds a shard that
+    fails only now and then. The first sample has many others. Later ones decide, so they take the
+    others from the baseline: keys may differ in how often they rightly refuse.
+    """
+    service = run.service
+    is_kind = service.kind_masks[kind]
+    count = SAMPLED_KEYS if is_first else EXAMPLES
+    is_usual = is_kind & service.is_before_faults
+    failed = is_kind & ~service.is_proper_reply & (service.started_ns >= service.rejoined_ns)
+    if not is_first and not service.is_proper_reply[is_usual].all():
+        failed &= service.has_unknown_outcome
+
+    others = is_kind if is_first or not is_usual.any() else is_usual
+    if spares_keys and service.meanings[kind].writes:
+        others = is_kind & service.is_final if service.is_final[is_kind].any() else others
+    rows = _sample(_find_last_on_each_key(service, failed), count * 3 // 4)
+    rows += _sample(_find_last_on_each_key(service, others), count - len(rows))
+    return [service.get_invocation(row) for row in rows]
 
 
 def find_untried_writes(service: Service) -> Sequence[str]:
     """Return all kinds that write if no write at all was tried since healing, and else none."""
     writes = {
         kind: is_kind
-        for kind, is_kind in _list_kinds_to_retry(service)
+        for kind, is_kind in list_kinds_to_retry(service)
         if service.meanings[kind].writes
     }
     since_healing = service.started_ns >= service.healed_ns
     return () if any(since_healing[is_kind].any() for is_kind in writes.values()) else [*writes]
 
 
-def _list_kinds_to_retry(service: Service) -> Iterator[tuple[str, Booleans]]:
+def list_kinds_to_retry(service: Service) -> Iterator[tuple[str, Booleans]]:
     """Yield the name and the mask of each kind that has worked once, and so must work again.
 
     A kind that writes must have succeeded during the load. For a kind that only reads, a success in
@@ -217,13 +220,9 @@ def _find_last_on_each_key(service: Service, selected: Booleans) -> Integers:
     them, all selected rows are returned.
     """
     rows = np.flatnonzero(selected)
-    if service.get_invocation(int(rows[-1])).key is None:
+    if not len(rows) or service.get_invocation(int(rows[-1])).key is None:
         return rows
-
-    # `np.unique` finds the first occurrence of each key, so the rows are reversed for it.
-    latest_first = rows[::-1]
-    _, positions = np.unique(service.key_codes[latest_first], return_index=True)
-    return np.sort(latest_first[positions])
+    return keep_last_of_each(rows, service.key_codes)
 
 
 def _sample(rows: Integers, count: int) -> list[int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 import numpy as np
 
@@ -10,9 +10,8 @@ from splitbrain.analysis.error_counts import ERROR_SHOWN
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
-from splitbrain.core.value import from_canonical
 from splitbrain.plugins.client_exceptions import BACKGROUND, FILE, recorded_kinds
-from splitbrain.service.model import select_client_bugs
+from splitbrain.service.model import Service, select_client_bugs, select_errors
 from splitbrain.service.operation_errors import most_frequent_error, select_undisturbed
 
 LEAST_OPERATIONS = 3
@@ -34,16 +33,10 @@ def find_mostly_raising(history: History, evidence: Evidence) -> Iterator[tuple[
         return
 
     is_undisturbed = select_undisturbed(history, evidence) & ~select_client_bugs(history)
-    # The history stores each distinct error text once. An error code is an index into that list.
-    type_by_error_code = [
-        _parse_exception_name(str(from_canonical(text))) for text in history.error.dictionary
-    ]
     for f in sorted({exception.f for exception in unexpected}):
         exceptions = [exception for exception in unexpected if exception.f == f]
-        raised_types = {exception.name for exception in exceptions}
-        is_raised_by_code = [name in raised_types for name in type_by_error_code]
         tried = is_undisturbed & history.is_f(f)
-        raised = tried & _select_by_error_code(history, is_raised_by_code)
+        raised = tried & _select_raised(history, {exception.name for exception in exceptions})
 
         count = int(raised.sum())
         total = int(tried.sum())
@@ -65,6 +58,15 @@ def find_mostly_raising(history: History, evidence: Evidence) -> Iterator[tuple[
         yield f"{share} raised an exception without any fault: {example}; see {FILE}", raised
 
 
+def select_unexpected_exceptions(service: Service) -> Booleans:
+    """Return the operations that ended with an exception whose meaning the client does not know.
+
+    Only the types that the run has recorded count, so an error that the client returns never does.
+    """
+    kinds = recorded_kinds(service.evidence.facts)
+    return _select_raised(service.history, {kind.name for kind in kinds if not kind.is_expected})
+
+
 def faults_explain_exceptions(evidence: Evidence) -> bool:
     """Return whether all exceptions of the clients occurred during faults or the recovery.
 
@@ -84,13 +86,11 @@ def faults_explain_exceptions(evidence: Evidence) -> bool:
     return not any(name in error for name in type_names for error in undisturbed_errors)
 
 
-def _select_by_error_code(history: History, flags: list[bool]) -> Booleans:
-    """Return the operations whose error is flagged. flags: one for each distinct error text."""
-    # An operation without an error has the code -1, which selects the appended False.
-    return np.array([*flags, False])[history.error.items]
+def _select_raised(history: History, type_names: Collection[str]) -> Booleans:
+    return select_errors(history, lambda error: _parse_exception_name(error) in type_names)
 
 
 def _parse_exception_name(error: str) -> str:
     """Return the type with which the error of an operation begins."""
-    error = error.removeprefix("no connection: ")
+    error = error.removeprefix("no connection: ").removeprefix("cannot open: ")
     return error.partition(" ")[0].removesuffix(":")

@@ -1,11 +1,12 @@
 """What the final phase has measured beyond the journal, for those who judge the run.
 
-The final phase follows the healing of all faults, and has three stages:
+The final phase follows the healing of all faults, and has four stages:
 
 1. *Settling*. The run polls `System.unsettled`, which reports pending work in a text such as "81
    jobs are waiting". While such a backlog shrinks, it is *draining*, and gets extra time.
 2. *Final reads*. Clients read all keys, and *repeat* the reads that failed or missed data.
 3. *Retries*. Clients send whatever has not worked since healing, including writes, in rounds.
+4. *Samples*. Clients send enough operations to compare the share of failures with the usual one.
 
 Each field is stored as a fact of the same name, so renaming one would break stored runs.
 """
@@ -30,8 +31,6 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     # Settling.
     last_start_ns: int | None = None
     """When the last daemon began to run, on a cluster whose healing does not wait for that."""
-    drained: str | None = None
-    """The last text about a backlog that outlasted the recovery bound, but was then finished."""
     draining: str | None = None
     """A text about a backlog that was still shrinking when the run stopped waiting for it."""
     shortened_wait_s: tuple[float, float] | None = None
@@ -51,6 +50,12 @@ class FinalRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     sure_retries: tuple[str, ...] | None = None
     """The operations, such as "write", whose retries were built so that a healthy system accepts
     them. Others are retried by resuming the load, whose requests may rightly be refused."""
+
+    # Samples.
+    first_sample_ns: int | None = None
+    """When the first sample began. The recovery bound for the later ones counts from then."""
+    last_sample_ns: tuple[int, int] | None = None
+    """The beginning and the end of the sample that decides."""
 
     # During the load.
     clients_held_until_ns: tuple[int, ...] = ()

@@ -8,13 +8,12 @@ An `Outage` is a series of failed operations (its `rows`), usually of one *kind*
 is a *relapse* if there was a success between healing and its start.
 
 A *refusal* here is either `Fail` or `Ok(applied=False)`. With the latter, the client states that
-the reply was a proper answer. The methods gather evidence for three harmless explanations:
+the reply was a proper answer. The methods gather evidence for two harmless explanations:
 
 - Sold out: `order` succeeded 100 times, and has been refused since. That is plausible if it
   `takes_from_finite_stock`, and suspicious if the refusals `began_with_fault`.
 - No such key: reads of key 7 fail after a `delete` of it. `is_removed` checks the order of the
-  key's changes, and `seems_removed` whether this client fails for removed keys in general.
-- Empty: `dequeue` fails once the final reads have drained the queue (`seems_empty`).
+  key's changes, and `may_mean_no_such_key` whether this client can mean that by a failure.
 
 `meanings[kind]` is what the workload *declares* about a kind, such as that it `removes` its key.
 For an undeclared kind, `writes`, `takes`, `removes` and `may_be_refused` are all assumed true.
@@ -25,18 +24,15 @@ cannot be proper answers, and `shows_service` the replies that a stuck system wo
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from functools import cache
+from functools import cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Integers
-from splitbrain.core.history import FAIL_CODE, INFO_CODE
+from splitbrain.core.columns import Booleans
+from splitbrain.core.history import FAIL_CODE
+from splitbrain.core.operation import Function
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import NEVER, Outage, Service
-
-_NEVER_REMOVED_NS = -1
-"""A time before all writes."""
+from splitbrain.service.model import NEVER, Outage, Service, keep_last_of_each
 
 
 class Refusals:
@@ -44,9 +40,6 @@ class Refusals:
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        # Thousands of keys may ask the same questions.
-        self._cached_fails_for_removed_keys = cache(self._fails_for_removed_keys)
-        self._cached_fails_once_empty = cache(self._fails_once_empty)
 
     def ends_with_proper_refusals(self, outage: Outage) -> bool:
         """Return whether each node's last reply is one that a healthy system may give."""
@@ -55,7 +48,7 @@ class Refusals:
             return False
 
         # Earlier replies are ignored, because the node may still have been starting then.
-        rows = _keep_last_of_each_group(outage.rows, service.history.node.items.astype(np.int64))
+        rows = keep_last_of_each(outage.rows, service.history.node.items.astype(np.int64))
         is_reply = service.is_ok[rows] | (service.history.outcome[rows] == FAIL_CODE)
         return bool(
             (is_reply & service.ended_without_client_bug[rows] & ~service.shows_outage[rows]).all()
@@ -134,124 +127,62 @@ class Refusals:
         refusals = is_kind & service.is_ok & ~service.history.took_effect & service.met_no_fault
         grants = is_kind & service.history.took_effect
 
-        distinct_keys, key_indexes = np.unique(service.key_codes, return_inverse=True)
-        first_refusal_ns_by_key = np.full(len(distinct_keys), NEVER)
-        np.minimum.at(first_refusal_ns_by_key, key_indexes[refusals], service.ended_ns[refusals])
-        return bool(
-            (service.started_ns[grants] > first_refusal_ns_by_key[key_indexes[grants]]).any()
-        )
+        first_refusal_ns = service.find_on_key(np.minimum, service.ended_ns, among=refusals)
+        return bool((grants & (service.started_ns > first_refusal_ns)).any())
 
-    def is_removed(self, outage: Outage) -> bool:
-        """Return whether a key's last change may be an operation that is declared to remove it."""
+    @cached_property
+    def may_mean_no_such_key(self) -> Booleans:
+        """The refused reads, unless the client reports a missing key as an empty result."""
         service = self._service
         history = service.history
-        rows_of_key = np.flatnonzero(service.key_codes == service.key_codes[outage.rows[0]])
-        last_write_ns = 0
-        last_removal_ns = _NEVER_REMOVED_NS
-        for kind, is_kind in service.kind_masks.items():
-            function = service.meanings[kind]
-            attempts = rows_of_key[is_kind[rows_of_key]]
-            changes = attempts[service.is_ok[attempts] & history.applied[attempts]]
-            if function.is_declared and function.removes:
-                if (history.outcome[attempts] == INFO_CODE).any():
-                    return True  # it may take effect at any time
-                last_removal_ns = int(service.ended_ns[changes].max(initial=last_removal_ns))
-            elif function.writes:
-                last_write_ns = int(service.started_ns[changes].max(initial=last_write_ns))
+        is_read = service.meanings.rows(history, lambda function: function.only_reads)
+        is_refused_read: Booleans = is_read & (history.outcome == FAIL_CODE)
+        results = map(history.result.value, np.flatnonzero(is_read & service.is_ok).tolist())
+        if is_refused_read.any() and any(result in (None, []) for result in results):
+            return np.zeros_like(is_read)
+        return is_refused_read
 
-        # A removal may have come last unless it ended before the last write began.
-        return last_removal_ns >= last_write_ns
+    @cached_property
+    def on_removed_keys(self) -> Booleans:
+        """Those of `may_mean_no_such_key` whose key got an operation that declares `removes`."""
+        service = self._service
+        is_removal = service.meanings.rows(service.history, _is_declared_removal)
+        return self.may_mean_no_such_key & np.isin(service.key_codes, service.key_codes[is_removal])
 
-    def seems_removed(self, outage: Outage) -> bool:
-        """Return whether the failures may just be the client's answer for a removed key.
-
-        This is inferred from the client's other replies, whereas `is_removed` relies on
-        declarations.
-        """
-        kind = str(outage.kind)
-        return any(
-            self._fails_when_healthy(kind) or self._cached_fails_for_removed_keys(kind, removal)
-            for removal in self.find_removing_kinds(outage)
+    @cached_property
+    def is_removed(self) -> Booleans:
+        """Those of `on_removed_keys` whose key may have had that removal as its last change."""
+        service = self._service
+        history = service.history
+        is_removal = service.meanings.rows(history, _is_declared_removal)
+        is_write = service.meanings.rows(history, lambda function: function.writes) & ~is_removal
+        # A removal with an unknown outcome may take effect at any time.
+        applied_by_ns = np.where(service.has_unknown_outcome, NEVER, service.ended_ns)
+        may_have_removed = is_removal & (history.took_effect | service.has_unknown_outcome)
+        removed_ns = service.find_on_key(np.maximum, applied_by_ns, among=may_have_removed)
+        written_ns = service.find_on_key(
+            np.maximum, service.started_ns, among=is_write & history.took_effect
         )
+        return self.on_removed_keys & (removed_ns > written_ns)
 
-    def seems_empty(self, outage: Outage) -> bool:
-        """Return whether the refusals may just mean that the key is empty, like a drained queue."""
-        kind = str(outage.kind)
-        if not self.ends_with_proper_refusals(outage):
-            return False
-        return self._fails_when_healthy(kind) or self._cached_fails_once_empty(kind)
+    def may_be_removed(self, outage: Outage) -> bool:
+        """Return whether the reads of a key are refused, and some operation may have removed it.
 
-    def find_removing_kinds(self, outage: Outage) -> Collection[str]:
-        """Return the kinds that may have removed a key whose reads end with `Fail`."""
+        An undeclared kind may be a removal, unless it was the first to write the key.
+        """
         service = self._service
         is_fail = service.history.outcome == FAIL_CODE
         if not (service.meanings[str(outage.kind)].only_reads and is_fail[outage.rows].all()):
-            return ()
+            return False
 
-        is_on_key = service.key_codes == service.key_codes[outage.rows[0]]
-        first_row_by_kind = self._find_first_writes(np.flatnonzero(is_on_key & ~is_fail))
-        creating_kind = min(first_row_by_kind, key=first_row_by_kind.__getitem__, default=None)
-
-        removing_kinds = []
-        for kind in first_row_by_kind:
-            # An undeclared kind may be a removal, unless it was the first to write the key.
-            function = service.meanings[kind]
-            if function.removes and (function.is_declared or kind != creating_kind):
-                removing_kinds.append(kind)
-        return removing_kinds
-
-    def _find_first_writes(self, rows: Integers) -> dict[str, int]:
-        """Return the first of these rows for each kind that writes."""
-        first_row_by_kind = {}
-        for kind, is_kind in self._service.kind_masks.items():
-            rows_of_kind = rows[is_kind[rows]]
-            if self._service.meanings[kind].writes and len(rows_of_kind):
-                first_row_by_kind[kind] = int(rows_of_kind[0])
-        return first_row_by_kind
-
-    def _fails_when_healthy(self, kind: str) -> bool:
-        return self._service.measure_usual_failure_share(kind, at_serving_nodes=True) > 0
-
-    def _fails_for_removed_keys(self, read_kind: str, removing_kind: str) -> bool:
-        """Return whether the final reads suggest that the client fails for removed keys.
-
-        They do if at least `MIN_ATTEMPTS` keys were last changed by `removing_kind`, and final
-        reads succeeded only on other keys.
-        """
-        service = self._service
-        read_keys = service.key_codes[
-            service.kind_masks[read_kind] & service.is_ok & service.is_final
-        ]
-        writes = service.meanings.rows(service.history, lambda function: function.writes)
-        last_writes = _keep_last_of_each_group(
-            np.flatnonzero(writes & service.history.took_effect), service.key_codes
+        is_write = service.meanings.rows(service.history, lambda function: function.writes)
+        writes = is_write & ~is_fail & (service.key_codes == service.key_codes[outage.rows[0]])
+        return any(
+            function.removes and (function.is_declared or not is_kind[writes.argmax()])
+            for kind, is_kind in service.kind_masks.items()
+            if (is_kind & writes).any() and (function := service.meanings[kind])
         )
-        is_removal = service.kind_masks[removing_kind][last_writes]
-        removed_keys = service.key_codes[last_writes[is_removal]]
-
-        has_examples = len(read_keys) > 0 and len(removed_keys) >= MIN_ATTEMPTS
-        return has_examples and not np.isin(removed_keys, read_keys).any()
-
-    def _fails_once_empty(self, kind: str) -> bool:
-        """Return whether a key's final reads succeeded and then failed, as on an emptied queue."""
-        service = self._service
-        final_reads = (
-            service.kind_masks[kind]
-            & service.is_final
-            & (service.started_ns < service.retry_start_ns)
-        )
-        read_keys = set()
-        for row in np.flatnonzero(final_reads).tolist():
-            key = int(service.key_codes[row])
-            if service.is_ok[row]:
-                read_keys.add(key)
-            elif service.history.outcome[row] == FAIL_CODE and key in read_keys:
-                return True
-        return False
 
 
-def _keep_last_of_each_group(rows: Integers, column: Integers) -> Integers:
-    """Return the last of these rows for each value that they have in a column."""
-    latest_first = rows[::-1]
-    _, positions = np.unique(column[latest_first], return_index=True)
-    return latest_first[positions]
+def _is_declared_removal(function: Function) -> bool:
+    return function.is_declared and function.removes

@@ -264,7 +264,7 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
 
     facts = adjust_facts(stored.evidence.facts, options, checkers)
     earlier_verdicts = _get_reusable_verdicts(stored_result, options)
-    legacy_verdicts = _select_legacy_verdicts(stored.plan, earlier_verdicts)
+    legacy_verdicts = _select_legacy_verdicts(stored.plan, stored.evidence, earlier_verdicts)
     case = dataclasses.replace(
         _build_case(stored, stored_result),
         evidence=dataclasses.replace(stored.evidence, facts=facts),
@@ -321,7 +321,7 @@ def _compare_with_stored(
 
 
 def _select_legacy_verdicts(
-    plan: Plan | None, stored_verdicts: Mapping[str, Verdict]
+    plan: Plan | None, evidence: Evidence, stored_verdicts: Mapping[str, Verdict]
 ) -> Mapping[str, Verdict]:
     """Return the stored verdicts that are kept instead of being computed again.
 
@@ -332,7 +332,7 @@ def _select_legacy_verdicts(
     return {
         name: verdict
         for name, verdict in stored_verdicts.items()
-        if legacy.keeps_stored_verdict(plan, name)
+        if legacy.keeps_stored_verdict(plan, evidence, name)
     }
 
 

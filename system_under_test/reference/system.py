@@ -64,6 +64,7 @@ class ReferenceSystem(SimulatedService, System, Generic[N]):
     # Hunts need not fill the system with data to provoke snapshots, because they draw options that
     # make snapshots frequent.
     max_fill_bytes = 0
+    stops_on_corruption = True  # a node refuses to start with a record whose checksum is wrong
     functions: frozenset[str]
     """The supported operations."""
     node_options: type[N]

@@ -16,13 +16,14 @@ from splitbrain.core.evidence import CLIENTS_FACT, RETRIES_FACT, Log
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import valid
 from splitbrain.service import probes
-from splitbrain.service.chance import estimate_series_chance
+from splitbrain.service.chance import Tally, estimate_chance
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
 from splitbrain.service.model import Service
 
 BOUND, END = 10, 90
 PARTITION = fault("partition", 40, 45)
+CORRUPTION = fault("corruption", 40, 45)
 KILL_LATER = fault("kill", 70, 71)
 
 
@@ -186,23 +187,23 @@ def test_only_a_restart_of_the_node_itself_counts_as_its_cure(later, status):
     assert judged(run_of(down(until=71), (PARTITION, later))).status == status
 
 
-def test_a_daemon_that_exited_excuses_only_an_outage_before_the_last_fault():
+def test_a_daemon_that_exited_casts_doubt_only_on_an_outage_before_the_last_fault():
     logs = (Log(node="n1", daemon="db", text="splitbrain: it ended by itself with status 1"),)
-    assert judged(run_of(down(until=71), (PARTITION, KILL_LATER), logs=logs)).valid
+    assert judged(run_of(down(until=71), (PARTITION, KILL_LATER), logs=logs)).status == "unknown"
     assert judged(run_of(down(), logs=logs)).status == "invalid"
 
 
-@pytest.mark.parametrize(("served", "status"), [(0, "invalid"), (4, "invalid"), (6, "valid")])
-def test_a_node_may_refuse_once_others_have_taken_over_half_of_its_work(served, status):
+@pytest.mark.parametrize(("served", "status"), [(0, "invalid"), (6, "invalid"), (10, "valid")])
+def test_a_node_may_refuse_once_another_has_taken_over_all_of_its_work(served, status):
     def outcome_at(node, at, f):
         if node == "n2":
             return "ok" if at >= 45 and (at - 45) % 10 < served else "fail"
         return down()(node, at, f)
 
-    assert judged(run_of(outcome_at)).status == status
+    assert Recovery(BOUND).check(run_of(outcome_at)).status == status
 
 
-@pytest.mark.parametrize(("asked", "status"), [(("n3",), "valid"), (("n2", "n3"), "invalid")])
+@pytest.mark.parametrize(("asked", "status"), [(("n3",), "unknown"), (("n2", "n3"), "invalid")])
 def test_a_node_that_nobody_asks_may_have_taken_over(asked, status):
     def outcome_at(node, at, f):
         if node != "n1" and at >= 40 and node not in asked:
@@ -233,8 +234,8 @@ def test_one_kind_is_blamed_only_if_the_node_serves_others(failing, blamed):
 
 
 @pytest.mark.parametrize("kind", [Rule.ENDED_DAEMON, Rule.DOWN_DAEMON])
-@pytest.mark.parametrize(("node", "status"), [("n1", "valid"), ("n2", "invalid")])
-def test_a_node_whose_daemon_is_reported_as_down_is_not_reported_twice(kind, node, status):
+@pytest.mark.parametrize(("node", "status"), [("n1", "unknown"), ("n2", "invalid")])
+def test_a_node_whose_daemon_is_down_is_neither_accused_twice_nor_excused(kind, node, status):
     note = kind.record("it is down", node=node, daemon="db").to_note(0)
     assert judged(run_of(down(), notes=[note])).status == status
 
@@ -259,12 +260,6 @@ def test_a_run_that_did_not_record_its_clients_accuses_no_node(clients):
     assert judged(run_of(down(), facts={CLIENTS_FACT: clients})).valid
 
 
-def test_the_chance_of_a_series_follows_the_rule_of_succession():
-    for length, answers, failures in itertools.product(range(5), repeat=3):
-        steps = ((failures + n + 1) / (answers + failures + n + 2) for n in range(length))
-        assert estimate_series_chance(length, answers, failures) == pytest.approx(math.prod(steps))
-
-
 def test_the_chance_of_an_outage_is_judged_by_the_earlier_operations_of_its_own_node():
     def outcome_at(node, at, f):
         if node == "n1" and at < 40:
@@ -273,32 +268,23 @@ def test_the_chance_of_an_outage_is_judged_by_the_earlier_operations_of_its_own_
 
     evidence = run_of(outcome_at)
     (outage,) = node_outages(evidence)
-    assert outage.chance == pytest.approx(estimate_series_chance(45, answers=10, failures=30))
+    assert outage.chance == pytest.approx(estimate_chance(Tally(45, 45), Tally(30, 40)))
 
 
-def tenths(count, at):
-    return "ok" if at % 10 < count else "fail"
-
-
-def test_others_have_taken_over_if_their_shares_grew_by_half_of_what_the_node_had():
-    """Shares are in tenths. They hold before the fault, or from its healing on."""
+def test_a_node_may_refuse_exactly_if_as_many_nodes_serve_as_before():
     seen = set()
-    for seed in range(scaled(300)):
-        rng = random.Random(seed)
-        before = {"n1": rng.choice([7, 9]), "n2": rng.randint(0, 10), "n3": rng.randint(0, 10)}
-        after = {"n1": 0, "n2": rng.randint(1, 10), "n3": rng.randint(0, 10)}
+    for before, after in itertools.product(
+        ({"n1"}, {"n1", "n2"}, {*NODES}), ({"n3"}, {"n2", "n3"})
+    ):
 
         def outcome_at(node, at, f, before=before, after=after):
-            if f == "read":  # another kind, which is served alike everywhere, does not count
-                return "ok"
-            return tenths((before if at < 40 else after)[node], at) if not 40 <= at < 50 else "fail"
+            # Another kind, which is served alike everywhere, does not count.
+            return "ok" if f == "read" or node in (before if at < 40 else after) else "fail"
 
-        evidence = run_of(outcome_at, [fault("partition", 40, 50)], kinds=("read", "write"))
-        outages = node_outages(evidence)
-        gained = sum(max(0, after[node] - before[node]) for node in ("n2", "n3"))
-        is_replaced = 2 * gained > before["n1"] and min(before.values()) <= 6
-        assert ("n1" not in {outage.node for outage in outages}) == is_replaced, seed
-        seen.add(is_replaced)
+        evidence = run_of(outcome_at, kinds=("read", "write"))
+        is_valid = Recovery(BOUND).check(evidence).valid
+        assert is_valid == (len(after) >= len(before)), (before, after)
+        seen.add(is_valid)
     assert seen == {True, False}
 
 
@@ -306,7 +292,8 @@ def test_others_have_taken_over_if_their_shares_grew_by_half_of_what_the_node_ha
     ("n2_serves", "status"),
     [
         (range(END), "invalid"),
-        (range(8, END), "valid"),  # it began to serve in an earlier failover
+        (range(40, END), "valid"),
+        (range(8, END), "unknown"),  # a peer that started slowly, and has served beside n1 since
         (range(8), "invalid"),
     ],
 )
@@ -316,9 +303,7 @@ def test_who_served_at_first_is_judged_by_the_time_before_any_fault(n2_serves, s
             return "ok" if at in n2_serves else "fail"
         return down()(node, at, f)
 
-    evidence = run_of(outcome_at, (fault("kill", 6, 8), PARTITION))
-    outages = node_outages(evidence)
-    assert ("n1" in {outage.node for outage in outages}) == (status == "invalid")
+    assert judged(run_of(outcome_at, (fault("kill", 6, 8), PARTITION))).status == status
 
 
 def test_the_time_before_the_first_election_does_not_lower_the_shares():
@@ -332,7 +317,8 @@ def test_the_time_before_the_first_election_does_not_lower_the_shares():
 def test_a_kind_that_began_after_the_first_fault_is_compared_with_other_kinds(n2_at_first, status):
     def outcome_at(node, at, f):
         if f == "write":
-            return down()(node, at, f) if at >= 8 else None
+            is_follower = node == "n2" and n2_at_first == "fail" and at < 40
+            return None if at < 8 else "fail" if is_follower else down()(node, at, f)
         return "ok" if node != "n2" or at >= 8 else n2_at_first
 
     faults = (fault("kill", 6, 8), PARTITION)
@@ -342,7 +328,8 @@ def test_a_kind_that_began_after_the_first_fault_is_compared_with_other_kinds(n2
 @pytest.mark.parametrize(
     ("changes", "rule"),
     [
-        ({"faults": [fault("corruption", 40, 45)]}, "explained-outage"),
+        ({"faults": [CORRUPTION], "facts": {"stops_on_corruption": True}}, "explained-outage"),
+        ({"faults": [CORRUPTION]}, "unproved-outage"),
         ({"faults": [fault("disk", 40, 45)]}, "unproved-outage"),
     ],
 )

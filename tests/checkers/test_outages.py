@@ -109,7 +109,7 @@ def test_an_outage_that_a_later_fault_cured():
 def test_what_excuses_an_outage():
     evidence = run_of(breaking("info", until=130), faults=TWO_FAULTS)
     log = Log(node="n1", daemon="db", text="splitbrain: it ended by itself with status 1")
-    assert Recovery().check(replace(evidence, logs=(log,))).valid
+    assert Recovery().check(replace(evidence, logs=(log,))).status is Status.UNKNOWN
     late_replies = tuple(
         (0, Note(text=LATE_REPLY, time_ns=0, data={"invoke": item.invoke_index, "outcome": "ok"}))
         for item in evidence.history

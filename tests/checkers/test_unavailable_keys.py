@@ -20,7 +20,9 @@ WRITTEN = [op(1, f="write", key=key) for key in ("a", "b", "good")]
 
 def judged(operations, faults=("kill",), f="read", unsettled=None, own_read=None, **fields):
     """Judge a run in which every node reads the key "good" after healing, and at the end."""
-    good = [op(at, f=f, key="good", node=node) for node in NODES for at in (HEALED + 1, 40)]
+    good = [
+        op(at, f=f, key="good", node=node, result=1) for node in NODES for at in (HEALED + 1, 40)
+    ]
     events = [
         fault(kind, HEALED - 2 * n - 1, HEALED - 2 * n) for n, kind in enumerate(faults[::-1])
     ]
@@ -64,9 +66,9 @@ def test_unreadable_keys_are_reported_with_their_number_and_error():
     [
         (failing(outcome="info"), ("invalid",)),
         (failing(error="not found"), ("invalid",)),
-        ([op(2, f="delete", key="a"), *failing()], ("unknown", "unproved-outage")),
+        ([op(2, f="delete", key="a"), *failing()], ("valid", "excused-keys")),
         ([op(2, f="delete", key="a"), *failing(outcome="info")], ("invalid",)),
-        ([op(2, f="delete", key="a"), *failing(error="not found")], ("unknown", "unproved-outage")),
+        ([op(2, f="delete", key="a"), *failing(error="not found")], ("valid", "excused-keys")),
         (failing("never written"), ("valid",)),
         ([op(2, f="cas", key="c", applied=False), *failing("c", error="not found")], ("valid",)),
         ([*failing(), op(30, key="a")], ("valid",)),
@@ -86,28 +88,22 @@ def test_which_failures_count(operations, expected):
     [
         ((), ("invalid",)),
         (("power",), ("invalid",)),
-        (("corruption", "kill"), ("valid", "excused-keys")),
-        (("wipe",), ("valid", "excused-keys")),
+        (("corruption", "kill"), ("unknown", "unproved-outage")),
+        (("wipe",), ("unknown", "unproved-outage")),
         (("kill", "disk"), ("unknown", "unproved-outage")),
         (("disk", "kill"), ("invalid",)),
     ],
 )
-def test_which_faults_excuse_them(faults, expected):
+def test_no_fault_excuses_them_and_some_leave_a_doubt(faults, expected):
     assert outcome_of(judged(failing(), faults)) == expected
 
 
 @pytest.mark.parametrize(
-    ("deleted", "expected"),
-    [
-        (["a", "b", "c"], ("valid", "excused-keys")),
-        (["a", "b"], ("unknown", "unproved-outage")),
-        (["a", "b", "c", "good"], ("unknown", "unproved-outage")),
-    ],
+    ("others", "expected"),
+    [([], ("valid", "excused-keys")), ([op(3, key="unwritten")], ("unknown", "unproved-outage"))],
 )
-def test_deleted_keys_may_fail_if_there_are_several_and_all_of_them_do(deleted, expected):
-    deletions = [op(2, f="delete", key=key) for key in deleted]
-    reads = [read for key in deleted if key != "good" for read in failing(key)]
-    assert outcome_of(judged([*deletions, *reads])) == expected
+def test_a_deleted_key_may_fail_unless_the_client_has_another_way_to_say_so(others, expected):
+    assert outcome_of(judged([*others, op(2, f="delete", key="a"), *failing("a")])) == expected
 
 
 @pytest.mark.parametrize(
@@ -131,7 +127,7 @@ def test_every_final_read_fails_after_the_system_had_recovered(final, names):
 def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():
     note = Rule.DOWN_DAEMON.record("it is down", node="n1", daemon="db").to_note(0)
     outcome = outcome_of(judged(failing(), notes=[note]))
-    assert outcome == ("unknown", "down-daemon", "excused-keys")
+    assert outcome == ("unknown", "down-daemon", "unproved-outage")
 
 
 @pytest.mark.parametrize(
@@ -140,12 +136,7 @@ def test_the_keys_of_a_daemon_that_is_down_are_not_reported_as_well():
         ("info", [], ("invalid",)),
         ("fail", [], ("unknown", "unproved-outage")),
         ("fail", [op(2, f="take", key="b", applied=False)], ("invalid",)),
-        (
-            "fail",
-            [op(2, f="take", key="b"), op(3, "fail", f="take", key="b")],
-            ("valid", "excused-keys"),
-        ),
-        ("fail", [op(41, "fail", f="take", key="good")], ("valid", "excused-keys")),
+        ("fail", [op(41, "fail", f="take", key="good")], ("unknown", "unproved-outage")),
     ],
 )
 def test_a_users_own_operation_may_fail_as_an_answer(outcome, others, expected):

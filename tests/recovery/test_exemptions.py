@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from recovery import exempt_stores
 from recovery.order_store import CUT, plan_for
-from timed_runs import NODES, fault, op, timed_run
+from timed_runs import NODES, fault, op, promised_wipe, timed_run
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import RETRIES_FACT, Log
@@ -19,15 +19,14 @@ from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.exemptions import EXEMPTIONS
 from splitbrain.service.model import Service
-from splitbrain.service.node_events import RESTART_MARK
 from splitbrain.workloads.membership import MembershipWorkload
 
 FOREVER_S = 1e6
 BOUND_S = 10
 PARTITION = fault("partition", 40, 45)
 FACTS = {RETRIES_FACT: {"timeout_s": 1.0}}
+STOPS = {"stops_on_corruption": True}
 KILL = Schedule((Fault(id="kill", kind="kill", start=At(3), duration_s=1, target=["n1"]),))
 
 
@@ -63,11 +62,6 @@ def lose_n1(node, at_s):
 
 def fail_over(node, at_s):
     return node == ("n1" if at_s < 40 else "n2")
-
-
-def test_guesses_come_last():
-    are_guesses = [exemption.is_guess for exemption in EXEMPTIONS]
-    assert are_guesses == sorted(are_guesses)
 
 
 # Takeovers.
@@ -182,20 +176,29 @@ def test_stored_membership_runs_get_the_declaration():
     assert not legacy.complete_facts(replace(plan, workload="chat.py:Chat"), {})
 
 
-@pytest.mark.parametrize(
-    ("exited", "next_line", "status"),
-    [
-        ("n1", "", "valid"),
-        ("n2", "", "valid"),
-        ("n3", "", "unknown"),
-        ("n1", RESTART_MARK, "unknown"),
-    ],
-)
-def test_an_exit_excuses_only_an_outage_that_it_explains(exited, next_line, status):
-    load = make_load(lambda node, at_s: lose_n1(node, at_s) or at_s > 70)
-    text = f"splitbrain: it ended by itself with status 1\n{next_line}"
-    logs = (Log(node=exited, daemon="db", text=text),)
-    assert judge(load, [PARTITION, fault("kill", 70, 71, ["n2"])], logs=logs).status == status
+@pytest.mark.parametrize("exited", NODES)
+def test_an_exit_excuses_no_outage_and_explains_none_after_the_last_fault(exited):
+    logs = (Log(node=exited, daemon="db", text="splitbrain: it ended by itself with status 1"),)
+    cured = make_load(lambda node, at_s: lose_n1(node, at_s) or at_s > 70)
+    verdict = judge(cured, [PARTITION, fault("kill", 70, 71, ["n1"])], logs=logs)
+    assert verdict.status == "unknown"
+    assert "`restarts=True`" in verdict.reasons[0]
+    assert judge(make_load(lose_n1), logs=logs).status == "invalid"
+
+
+@pytest.mark.parametrize(("facts", "status"), [({}, "unknown"), (STOPS, "valid")])
+def test_a_damaged_node_may_stop_only_if_that_is_declared(facts, status):
+    verdict = judge(make_load(lose_n1), [fault("corruption", 40, 45)], facts)
+    assert verdict.status == status
+    assert all("`stops_on_corruption = True`" in reason for reason in verdict.reasons)
+
+
+def test_that_declaration_excuses_no_other_node():
+    assert not judge(make_load(lose_n1), [fault("corruption", 40, 45, ["n2"])], STOPS).valid
+
+
+def test_a_node_must_serve_again_after_a_promised_wipe():
+    assert judge(make_load(lose_n1), [promised_wipe(40, 45)], STOPS).status == "invalid"
 
 
 # Refusals.
@@ -245,7 +248,7 @@ def test_fail_is_a_proper_refusal_only_if_that_is_declared():
     ],
 )
 def test_a_key_may_fail_only_if_a_declared_removal_was_its_last_change(changes, status):
-    operations = make_load(lambda _, at_s: at_s != 5, "read")
+    operations = [{**read, "result": 1} for read in make_load(lambda _, at_s: at_s != 5, "read")]
     operations += [op(at_s, f=f, key="a") for at_s, f in enumerate(changes, 1)]
     operations += [op(at_s, "fail", key="a", node=node) for at_s in (60, 80) for node in NODES]
     verdict = judge(operations, phases={"main": 0, "final": 60})

@@ -30,6 +30,10 @@ def choose_round(situation):
         ({}, State.RETRY),
         ({"has_probes": False}, State.DONE),
         ({"has_probes": False, "has_unread_writes": True}, State.READ_BACK),
+        ({"needs_sample": True}, State.RETRY),
+        ({"needs_sample": True, "has_probes": False}, State.SAMPLE),
+        ({"needs_sample": True, "has_probes": False, "has_unread_writes": True}, State.READ_BACK),
+        ({"needs_sample": True, "is_decided": True}, State.SAMPLE),
         ({"tests_recovery": False}, State.DONE),
         ({"is_silent": True}, State.AWAIT_ANSWER),
         ({"is_silent": True, "has_time_to_answer": False, "has_answered": False}, State.DONE),
@@ -59,13 +63,11 @@ def test_every_state_ends_with_the_run():
     assert {choose_next_state(state, Situation(must_end=True)) for state in State} == {State.DONE}
 
 
-def test_writes_are_read_back_at_once_unless_a_retry_has_failed():
-    written = Situation(has_unread_writes=True)
-    assert choose_next_state(State.RETRY, written) is State.READ_BACK
-    assert (
-        choose_next_state(State.RETRY, replace(written, has_retry_failed=True))
-        is State.CHECK_SERVICE
-    )
+@given(SITUATIONS)
+def test_no_write_is_sent_while_data_is_missing_or_unread(situation):
+    if choose_round(situation) in (State.RETRY, State.SAMPLE):
+        assert situation.data is Data.COMPLETE
+        assert situation.are_reads_complete
 
 
 def test_a_record_stores_only_what_is_set():
@@ -75,5 +77,5 @@ def test_a_record_stores_only_what_is_set():
 
 
 def test_a_users_fact_of_another_type_is_no_part_of_the_record():
-    facts = {"drained": True, "last_reads_ns": 7}
+    facts = {"draining": True, "last_reads_ns": 7}
     assert FinalRecord.from_facts(facts) == FinalRecord(last_reads_ns=7)

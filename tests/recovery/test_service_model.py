@@ -26,9 +26,11 @@ def test_only_an_operation_that_began_after_healing_shows_service(at_s, has_serv
     assert service_of(op(at_s, took_s=2), op(9, "fail")).has_served_again == has_served
 
 
-def test_a_kind_has_failed_at_the_end_from_its_first_try_to_its_last():
+def test_a_kind_has_failed_at_the_end_from_its_first_try_to_the_end_of_its_last():
     failures = [op(at_s, "fail", f="write") for at_s in range(7, 14)]
-    assert service_of(op(0, f="write"), *failures, op(15)).measure_failing_at_end_s()["write"] == 6
+    assert (
+        service_of(op(0, f="write"), *failures, op(15)).measure_failing_at_end_s()["write"] == 6.001
+    )
 
 
 def test_only_written_keys_can_be_unread():

@@ -22,6 +22,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 from hypothesis.internal.conjecture import providers
 from recovery.cases import BRIEF, BRIEF_S, LASTING, cases
+from recovery.partial_cases import partial_cases
 from recovery.test_generated_backlogs import BACKLOGS
 from recovery.test_generated_divergence import DIVERGENCES
 from recovery.test_generated_failovers import failovers
@@ -90,6 +91,8 @@ GENERATORS: Mapping[str, Generator] = {
     "lasting-defects": draw_from(LASTING),
     "brief-defects": draw_from(BRIEF),
     "no-defects": draw_from(cases(st.just(0.0))),
+    "partial-defects": draw_from(partial_cases(st.none())),
+    "brief-partial-defects": draw_from(partial_cases(st.sampled_from(BRIEF_S))),
     "missing-failovers": draw_from(failovers(st.none())),
     "quick-failovers": draw_from(failovers(st.sampled_from(BRIEF_S))),
     "backlogs": draw_from(BACKLOGS),

@@ -273,8 +273,6 @@ class EventInterpreter(ABC):
         # How the operations of this phase have gone.
         self.has_lost_key = False
         """Whether every node has said in this phase that a written key does not exist."""
-        self.has_failed = False
-        """Whether an operation of this phase did not succeed."""
 
         # How other parts of the run prolong, pause and steer the load.
         self.should_prolong: Callable[[], bool] | None = None
@@ -378,7 +376,6 @@ class EventInterpreter(ABC):
         self._phase_number += 1
         self._keys.absent_at = {}
         self.has_lost_key = False
-        self.has_failed = False
         self._generator = generator
         self._is_cut = False
         self.is_paused_for_check = False
@@ -540,7 +537,6 @@ class EventInterpreter(ABC):
             worker.failures = 0
         else:
             worker.failures += 1
-            self.has_failed = True
             if (record.error or "").startswith(ABSENT_ERROR_PREFIX):
                 self._note_absent_key(canonical(operation.key), worker.node)
             if outcome == "info":

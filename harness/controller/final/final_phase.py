@@ -7,18 +7,19 @@ The method: all keys are read. Then one loop looks at the evidence so far, does 
 and looks again, until nothing is open or the recovery bound has passed. Open are the keys that
 could not be read, those whose data a checker misses, and the items of `service/checklist.py` that
 have not worked since healing. `service/progress.py` extends the wait while a backlog drains.
+Then `sampler.py` finds out whether the system serves as well as before the faults.
 
 This module has one method for each state, which performs it and updates the `Situation`. From that,
-`states.py` chooses the next state. A healthy run goes straight down. The states on the right read
-again, and like `READ_BACK` they lead back to `CHECK_SERVICE`:
+`states.py` chooses the next state. A healthy run goes straight down. The states on the right try
+again, and like the last two they lead back to `CHECK_SERVICE`:
 
     SETTLE
     READ
     CHECK_SERVICE -> AWAIT_ANSWER, READ_OTHER_SERVERS, AWAIT_KEYS or READ_RETURNED_NODE
     CHECK_DATA    -> AWAIT_DATA
-    PLAN_RETRIES  (the phase ends here if nothing is left to retry)
-    RETRY
-    READ_BACK
+    PLAN_RETRIES  -> RETRY
+    READ_BACK     (once nothing is left to retry, and again after the sample)
+    SAMPLE
 
 A *round* is one batch of reads or of retries. A *retry* sends a kind of operation again, writes
 included, to see whether it works; a *probe* says which kind, and where. A *sweep* repeats the reads
@@ -44,12 +45,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.experiment import MissingData
 from splitbrain.controller.final.deadline import Deadline
 from splitbrain.controller.final.prober import Prober
 from splitbrain.controller.final.reader import ALL_KEYS, Reader, list_failed_reads
+from splitbrain.controller.final.sampler import Sampler, choose_sizes
 from splitbrain.controller.final.server_sweep import ServerSweep
 from splitbrain.controller.final.settler import DOWN_PATIENCE_S, SettleOutcome, Settler
 from splitbrain.controller.final.states import Data, Situation, State, choose_next_state
@@ -66,6 +69,7 @@ from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.model import NS, Service
+from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.probes import Probe
 from splitbrain.service.progress import DRAINING_BOUNDS, Progress
 from splitbrain.service.reads import count_unread_keys
@@ -144,6 +148,8 @@ class FinalPhase:
         self._was_read_cut_short = False
         """Whether the first round of reads ran into its time limit, and so may have left keys
         out."""
+        self._is_as_before: bool | None = None
+        """What the samples have shown; None until they are taken."""
         self._has_open_outage = False
         """Whether something still failed at the last check, and no rule excused it."""
 
@@ -162,6 +168,7 @@ class FinalPhase:
             State.AWAIT_DATA: self._await_data,
             State.PLAN_RETRIES: self._plan_retries,
             State.RETRY: self._retry,
+            State.SAMPLE: self._sample,
             State.READ_BACK: self._read_back,
         }
         state = State.SETTLE
@@ -180,11 +187,7 @@ class FinalPhase:
         self.settler.control.raise_if_stopped()
         self._has_settled = settled.has_settled
 
-        # `is_draining` means that the system still had a backlog after its recovery bound. Record
-        # `drained` if it has finished that work since, and `draining` if it has not.
-        if settled.is_draining and settled.has_settled:
-            self.record(FinalRecord(drained=settled.reason))
-        elif settled.is_draining:
+        if settled.is_draining:
             self.record(FinalRecord(draining=settled.reason))
         self._record_shortened_wait(settled)
 
@@ -277,38 +280,52 @@ class FinalPhase:
         """Choose the probes of the next round.
 
         While a node is still expected back, the prober chooses only reads, since a write could hide
-        what that node has lost. After that it *samples*: it picks the keys on which to try writes.
+        what that node has lost.
         """
         self._probes = self._prober.choose_probes(self._checklist)
         if self._probes and not legacy.retries_only_reads(self._checklist.service.evidence):
-            self._postpones_writes = not self._prober.has_sampled
+            self._postpones_writes = self._prober.first_writing_round is None
         self._situation = replace(self._situation, has_probes=bool(self._probes))
 
     def _retry(self) -> None:
         """Perform one round of retries, and note the keys that must be read back."""
         self._announce_wait("all operations to work again")
-        rounds_on_these_keys = self._prober.rounds - self._prober.rounds_at_sampling
-        are_probes_new = rounds_on_these_keys < QUICK_ROUNDS
+        are_probes_new = (
+            self._prober.rounds < (self._prober.first_writing_round or 0) + QUICK_ROUNDS
+        )
         if not are_probes_new:
             may_go_on = self._pause()
             if not may_go_on:
                 return
 
         self._service_deadline.count_round(self._now_s())
-        if not self._has_begun_retries:
-            self._begin_retries()
-        self._perform_probes()
+        with self._round_of_retries():
+            self._prober.perform(self._probes, self.settler.timing.now_ns, self._round_limit_s)
 
         # Restart the waits: what was just written may take a recovery bound to become readable, and
         # probes that were only just chosen may take one to succeed.
         self._backlog.note_advance(self._now_s())
         if are_probes_new:
             self._service_deadline = Deadline(self._now_s(), self._bound_s)
-        self._situation = replace(
-            self._situation,
-            has_retry_failed=self.workers.has_failed,
-            has_unread_writes=self._reader.has_unread_writes,
+
+    def _sample(self) -> None:
+        """Find out whether the system fails more often than before the faults."""
+        service = self._checklist.service
+        sampler = Sampler(
+            prober=self._prober,
+            build_service=self._build_service,
+            now_ns=self.settler.timing.now_ns,
+            pause=self._pause,
+            record=self.record,
         )
+        # The load may have proved already that it does.
+        self._is_as_before = all(item.rule for item in self._checklist.partial_items)
+        if self._is_as_before and (sizes := choose_sizes(service)):
+            self._announce_wait("operations to succeed as often as before the faults")
+            with self._round_of_retries():
+                self._is_as_before = sampler.perform(sizes, service)
+            self._backlog.note_advance(self._now_s())
+            self._service_deadline = Deadline(self._now_s(), self._bound_s)
 
     def _read_back(self) -> None:
         """Read the keys that retries have written."""
@@ -338,7 +355,7 @@ class FinalPhase:
     def _serves_again(self) -> bool:
         """Return whether the keys could be read, and nothing fails without an excuse."""
         can_read = self._situation.can_read and not self._reader.has_lost_key
-        return can_read and not self._has_open_outage
+        return can_read and not self._has_open_outage and self._is_as_before is not False
 
     # What is open.
 
@@ -381,7 +398,9 @@ class FinalPhase:
         # Before the retries, this phase has tried only reads. An item without a rule has failed for
         # good: no rule excuses it or leaves it in doubt.
         tried_items = open_items if self._has_begun_retries else failed_reads
-        has_failed = any(item.rule is None for item in tried_items)
+        has_failed = self._is_as_before is False or any(item.rule is None for item in tried_items)
+        may_be_valid = all(item.is_excused or item.is_pending for item in open_items)
+        is_sampled = self._is_as_before is not None or legacy.skips_retries(self._experiment.plan)
 
         self._checklist = checklist
         self._has_open_outage = not all(item.is_excused for item in open_items)
@@ -391,6 +410,7 @@ class FinalPhase:
             are_reads_complete=all(item.is_excused for item in failed_reads),
             # Further attempts are pointless in either case.
             is_decided=has_failed or self._service_deadline.is_exhausted,
+            needs_sample=may_be_valid and not is_sampled,
             has_node_returned=self._postpones_writes and not checklist.awaits_node,
         )
 
@@ -436,7 +456,15 @@ class FinalPhase:
         self.settler.show_wait(f"{what}, up to {self._bound_s:g} s")
 
     def _must_end(self) -> bool:
-        return self.settler.control.stopped or self.settler.has_down_daemon()
+        if self.settler.control.stopped:
+            return True
+        return self.settler.has_down_daemon() and not self._may_lose_daemon
+
+    @cached_property
+    def _may_lose_daemon(self) -> bool:
+        """Whether a node may stop because its files were damaged. The others must then serve."""
+        nodes = NodeEvents(self._build_service())
+        return not nodes.exempt.isdisjoint(nodes.damaged)
 
     def _pause(self, pause_s: float | None = None) -> bool:
         """Wait for the next round, and get new clients; return False if the run must end."""
@@ -507,15 +535,19 @@ class FinalPhase:
         self.before_writes()
         self.enter_phase("retry", limit_s=self._bound_s)
 
-    def _perform_probes(self) -> None:
-        now_ns = self.settler.timing.now_ns
-        self.record(FinalRecord(last_retries_ns=now_ns()))
+    @contextmanager
+    def _round_of_retries(self) -> Iterator[None]:
+        """Record the retries of this block, and note the keys that they write."""
+        if not self._has_begun_retries:
+            self._begin_retries()
+        self.record(FinalRecord(last_retries_ns=self.settler.timing.now_ns()))
         with self.workers.collecting_written_keys() as written_keys:
-            self._prober.perform(self._probes, now_ns, self._round_limit_s)
+            yield
         # The retries of these kinds were built so that a healthy system accepts them. The others
         # resume the load, whose requests may rightly be refused.
         self.record(FinalRecord(sure_retries=tuple(sorted(self._prober.direct_kinds))))
         self._reader.note_writes(written_keys)
+        self._situation = replace(self._situation, has_unread_writes=self._reader.has_unread_writes)
 
     def _run_generator(self, generator: Generator, limit_s: float | None = None) -> None:
         """Perform a generator, but give up if a key is lost, or a down daemon stops all service."""

@@ -4,16 +4,15 @@ After healing, a run must show that everything works again. The checklist lists 
 have not been seen to end. One is *pending* if further attempts can still decide it.
 
 A *probe* is a goal for these attempts (see `service/probes.py`). A *node probe* is like "a write
-must succeed at n2", and a *key probe* like "a write of key 7 must succeed". Trying every key would
-take as long as the load, so only a *sample* of the untried keys gets probes.
+must succeed at n2", and a *key probe* like "a write of key 7 must succeed".
 
 For example, if n3 is slow to come back after the last fault, the rounds may be:
 
     round  what is known                 probes
     1, 2   n3 serves nothing             only reads, since a write could hide what n3 has lost
-    3      n3 is back                    the untried kinds at each node, and the sample of keys
-    4      a write of key 7 has failed   that write, and the probes for which round 3 had no time
-    5      nothing is pending            none, which ends the retries
+    3      n3 is back                    the untried kinds at each node
+           nothing is pending            none, so `sampler.py` takes its samples
+    4      a write of key 7 has failed   that write
 
 A probe has *examples*, which are earlier operations of its kind. The operations that an attempt
 really sends are its *steps*. A probe is *direct* if its steps can be made here: it brings them
@@ -36,13 +35,15 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.workload import Load
 from splitbrain.service import legacy, probes
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.model import Service
+from splitbrain.service.model import NS
 from splitbrain.service.probes import Probe
 
 ROUND_S = 0.5
 """For how long a round begins new operations. Most healthy systems need only one round."""
-NEW_KEYS = 24
-"""How many attempts a round spends on probes that take a new key each time."""
+RESUMED_OPERATIONS = 200
+"""What the load sends in a round: enough to meet every shard, and leave little background work."""
+BATCH = 100
+"""How many attempts of a sample are handed to the clients at once."""
 FIRST_TRIES = 2
 """Attempts at a node in the first round. They are few, so that little time is spent on a follower
 that is right to refuse them."""
@@ -73,31 +74,24 @@ class Prober:
         # With fewer clients than nodes, only the first nodes have a client.
         self._nodes = load.nodes[: load.concurrency]
         # `unfinished` has the load's generator as it was when the main phase ended.
-        self._resumed_load = ResumedLoad(workers.unfinished, self._meanings, self._nodes)
+        self._resumed_load = ResumedLoad(workers.unfinished)
         # Retried writes need values that the load has not written. Built-in workloads number their
         # values, and make no more of them than operations, so these start well above that count.
         self._unused_numbers = itertools.count(2 * sum(workers.count_outcomes().values()) + 1000, 2)
-        self._postponed: list[Probe] = []
-        """The probes for which the last round had no time."""
-        self._rejoined_ns_at_sampling: int | None = None
-        """The value of `Service.rejoined_ns` when keys were last sampled; None if they never
-        were."""
         self.direct_kinds: set[str] = set()
         """The kinds that write, and were retried with the workload's `retry_steps`."""
+        self.spares_keys = implemented(experiment.system.dump) is not None
+        """Whether writes go to as few keys as possible. Overwriting others could make differing
+        replicas equal before the system's dump reveals the difference."""
         self.rounds = 0
-        self.rounds_at_sampling = 0
-        """How many rounds had been performed when keys were last sampled."""
-
-    @property
-    def has_sampled(self) -> bool:
-        return self._rejoined_ns_at_sampling is not None
+        self.first_writing_round: int | None = None
+        """The number of the first round that was not limited to reads; None until it is chosen."""
 
     def choose_probes(self, checklist: Checklist) -> Sequence[Probe]:
         """Return the probes of the next round; none if nothing is left that it could decide.
 
         While a node is still expected back, a round only reads. The first round after that has all
-        node probes and the sample of keys. Later rounds repeat what still fails, and what the round
-        before had no time for.
+        node probes. Later rounds repeat what still fails.
         """
         # `service` is the history so far, classified by which node served what, and when.
         service = checklist.service
@@ -110,51 +104,21 @@ class Prober:
         if legacy.retries_only_reads(service.evidence):
             return failing_reads
         # A node serves nothing, but may come back. A write now could hide what that node has lost.
-        if not self.has_sampled and checklist.awaits_node and failing_reads:
+        is_first = self.first_writing_round is None
+        if is_first and checklist.awaits_node and failing_reads:
             return read_probes
 
-        if self._needs_new_sample(service):
-            chosen = [*node_probes, *key_probes, *self._sample_keys(service)]
-        elif _has_pending_final_failure(checklist):
-            chosen = [*node_probes, *key_probes]
-        else:
-            chosen = self._select_still_useful(node_probes, key_probes, service)
+        if is_first:
+            self.first_writing_round = self.rounds
+        # Without a pending failure, another round is worth it only for the very keys that failed,
+        # and for the nodes if no write has been tried since healing.
+        if not (is_first or _has_pending_final_failure(checklist)):
+            key_probes = [probe for probe in key_probes if self._reaches_failed_keys(probe)]
+            node_probes = node_probes if probes.find_untried_writes(service) else []
 
         # A lock is stuck if it is still refused after its confirmed release.
-        chosen += probes.plan_stuck_lock_probes(checklist)
-        chosen += [probe for probe in self._postponed if probe not in chosen]
-        return [probe for probe in chosen if self._can_perform(probe)]
-
-    def _select_still_useful(
-        self, node_probes: Sequence[Probe], key_probes: Sequence[Probe], service: Service
-    ) -> list[Probe]:
-        """Return the probes that are worth a round if no pending outage has failed since the load.
-
-        A key probe is useful only if it would use the very keys that failed. The node probes are
-        useful only if no write has been tried since healing.
-        """
-        on_failed_keys = [probe for probe in key_probes if self._reaches_failed_keys(probe)]
-        if probes.find_untried_writes(service):
-            return [*node_probes, *on_failed_keys]
-        return on_failed_keys
-
-    def _needs_new_sample(self, service: Service) -> bool:
-        """Return whether keys were never sampled, or a node has come back since.
-
-        The return of a node may break keys that worked without it, so earlier successes prove
-        nothing. `rejoined_ns` is when the last node came back.
-        """
-        return self._rejoined_ns_at_sampling != service.rejoined_ns
-
-    def _sample_keys(self, service: Service) -> list[Probe]:
-        """Return probes for a new sample of untried keys, which replace the postponed probes."""
-        self._rejoined_ns_at_sampling = service.rejoined_ns
-        self.rounds_at_sampling = self.rounds
-        self._postponed = []
-        # If the system has a dump, retry writes only on keys that have failed. Overwriting other
-        # keys could make differing replicas equal before the dump reveals the difference.
-        has_dump = implemented(self._experiment.system.dump) is not None
-        return list(probes.plan_untried_key_probes(service, only_failed=has_dump))
+        chosen = [*node_probes, *key_probes, *probes.plan_stuck_lock_probes(checklist)]
+        return [probe for probe in chosen if self._can_resume or self._is_direct(probe)]
 
     def perform(
         self, round_probes: Sequence[Probe], now_ns: Callable[[], int], limit_s: float
@@ -166,46 +130,64 @@ class Prober:
         """
         round_s = ROUND_S * self._experiment.cluster.topology.pace
         direct = [probe for probe in round_probes if self._is_direct(probe)]
-        if indirect := [probe for probe in round_probes if not self._is_direct(probe)]:
-            self._resumed_load.begin(indirect, now_ns())
-            self._run(self._resumed_load, round_s)
-            self._resumed_load.end(self._workers.unfinished)
+        if len(direct) < len(round_probes):
+            self._resume(RESUMED_OPERATIONS, now_ns(), round_s, interval_ns=0)
 
-        self._postponed = []
         if direct:
-            self._perform_direct(direct, round_s, limit_s)
+            tries = max(TRIES, len(self._nodes) + 1) if self.rounds else FIRST_TRIES
+            self._run(self._plan_attempts(direct, tries, round_s), limit_s)
         self.rounds += 1
 
-    def _perform_direct(self, direct: Sequence[Probe], round_s: float, limit_s: float) -> None:
-        """Attempt direct probes, and postpone those for which the round has no time."""
+    def perform_sample(
+        self,
+        sample: Sequence[Probe],
+        now_ns: Callable[[], int],
+        limit_s: float,
+        *,
+        probe_interval_ns: int,
+        load_interval_ns: int,
+    ) -> None:
+        """Attempt each direct probe once, and resume the load for the others.
+
+        limit_s: the time on plain hardware after which no more attempts begin.
+        probe_interval_ns, load_interval_ns: the time between two operations; 0 to be quick.
+        """
+        limit_s *= self._experiment.cluster.topology.pace
+        direct = [probe for probe in sample if self._is_direct(probe)]
+        if len(direct) < len(sample) and self._can_resume:
+            # The load goes to all nodes, also to followers that have no probes.
+            operations = len(sample) * len(self._nodes) // len({probe.node for probe in sample})
+            self._resume(operations, now_ns(), limit_s, load_interval_ns)
+
+        # Attempts on one key wait for each other. Batches keep one node from getting all the turns.
+        until_ns = now_ns() + limit_s * NS
+        for first in range(0, len(direct), BATCH):
+            if now_ns() < until_ns:
+                batch = direct[first : first + BATCH]
+                attempts = self._plan_attempts(batch, 1, limit_s, interval_ns=probe_interval_ns)
+                self._run(attempts, 2 * limit_s)
+
+    def _resume(self, operations: int, now_ns: int, limit_s: float, interval_ns: int) -> None:
+        self._resumed_load.begin(operations, now_ns, interval_ns)
+        self._run(self._resumed_load, limit_s)
+        self._resumed_load.end(self._workers.unfinished)
+
+    def _plan_attempts(
+        self, direct: Sequence[Probe], tries: int, limit_s: float, *, interval_ns: int = 0
+    ) -> Retries:
+        """Return the generator that hands the attempts at direct probes to the clients."""
         kinds = {probe.kind for probe in direct if not probe.steps}
         self.direct_kinds |= {kind for kind in kinds if self._meanings[kind].writes}
-
-        # `Retries` is the generator that hands the attempts to the clients.
-        retries = Retries(
-            self._repeat_on_new_keys(direct),
+        return Retries(
+            direct,
             self._make_retry,
             self._meanings,
             nodes=self._nodes,
-            tries=max(TRIES, len(self._nodes) + 1) if self.rounds else FIRST_TRIES,
-            limit_s=round_s,
+            tries=tries,
+            limit_s=limit_s,
             first_example=self.rounds * TRIES,  # each round begins with other examples
+            interval_ns=interval_ns,
         )
-        self._run(retries, limit_s)
-
-        if self._workers.has_failed:
-            # Some attempt failed, so timeouts may have used up the round. Keep all probes that were
-            # not reached, since one of them may be for a broken key.
-            self._postponed = list(retries.unreached_probes)
-        else:
-            # Every attempt succeeded, so the system is only slow. Drop the remaining key probes.
-            self._postponed = [probe for probe in retries.unreached_probes if not probe.keys]
-
-    def _repeat_on_new_keys(self, direct: Sequence[Probe]) -> Sequence[Probe]:
-        """Repeat the probes that go to a new key each time, so that they meet every shard."""
-        on_new_keys = [probe for probe in direct if self._gets_new_keys(probe)]
-        on_fixed_keys = [probe for probe in direct if probe not in on_new_keys]
-        return [*on_fixed_keys, *itertools.islice(itertools.cycle(on_new_keys), NEW_KEYS)]
 
     def _is_direct(self, probe: Probe) -> bool:
         return bool(self._preview_steps(probe))
@@ -213,17 +195,14 @@ class Prober:
     def _is_direct_read(self, probe: Probe) -> bool:
         return self._meanings[probe.kind].only_reads and self._is_direct(probe)
 
-    def _can_perform(self, probe: Probe) -> bool:
-        can_resume = self._experiment.workload.can_resume and not self._resumed_load.is_exhausted
-        return can_resume or self._is_direct(probe)
+    @property
+    def _can_resume(self) -> bool:
+        return self._experiment.workload.can_resume and not self._resumed_load.is_exhausted
 
     def _reaches_failed_keys(self, probe: Probe) -> bool:
-        return bool(probe.keys) and not self._gets_new_keys(probe)
-
-    def _gets_new_keys(self, probe: Probe) -> bool:
-        """Return whether the workload would attempt a probe on other keys than it asks for."""
+        """Return False if the workload would attempt a probe on other keys than it asks for."""
         attempted_keys = collect_keys(self._preview_steps(probe), self._meanings)
-        return not probe.keys.issubset(attempted_keys)
+        return bool(probe.keys) and probe.keys <= attempted_keys
 
     def _preview_steps(self, probe: Probe) -> Sequence[Invocation]:
         """Return what an attempt would send, without using up one of the unused numbers."""

@@ -7,28 +7,19 @@ The method: the load's own generator goes on where it was cut off, as if all cli
 It first gets the outcomes that it has missed. Its clock has run on, and its rate is raised, so that
 a slow load proves as much as a fast one.
 
-The final phase does this in short *rounds*. Each round has *probes*: kinds of operation that are to
-succeed once, perhaps at a certain node or on certain keys.
+The final phase does this in short *rounds*, for its retries and its samples.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-
 from msgspec import structs
 
 from splitbrain.controller.clients.event_interpreter import UnfinishedPhase
-from splitbrain.controller.final.retries import collect_keys
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
-from splitbrain.core.meanings import Meanings
-from splitbrain.core.operation import Outcome
 from splitbrain.generators.base import DONE, Step, Wrapper
 from splitbrain.generators.limits import TimeLimit
 from splitbrain.generators.timing import Spaced
-from splitbrain.service.probes import Probe
 
-OPERATIONS = 200
-"""The most operations in a round: enough to meet every shard, and leave little background work."""
 INTERVAL_NS = 2_000_000
 """The longest interval between two operations of the resumed load."""
 
@@ -36,28 +27,24 @@ INTERVAL_NS = 2_000_000
 class ResumedLoad:
     """A generator for many rounds, each between `begin` and `end`. It changes in place."""
 
-    def __init__(self, load: UnfinishedPhase, meanings: Meanings, nodes: Sequence[str]) -> None:
+    def __init__(self, load: UnfinishedPhase) -> None:
         generator = load.generator
         self._generator = generator.generator if isinstance(generator, TimeLimit) else generator
-        self._meanings = meanings
-        self._nodes = nodes
         self._began_ns = load.began_ns
         self._missed_events = [*load.events]
         self._unsent = {**load.unsent}
         """By worker, the operation that was generated but not yet sent."""
-        self._open_probes: list[Probe] = []
         self._offset_ns = 0
         """How far the load's clock is ahead of the round's, which starts at 0."""
         self._operations_left = 0
         self.is_exhausted = False
         """Whether the load's generator has run out of operations."""
 
-    def begin(self, probes: Iterable[Probe], now_ns: int) -> None:
-        """Prepare a round, which ends early once all these probes have succeeded."""
-        self._open_probes = [*probes]
-        self._operations_left = OPERATIONS
+    def begin(self, operations: int, now_ns: int, interval_ns: int) -> None:
+        """Prepare a round of so many operations. With an interval of 0, they are sent quickly."""
+        self._operations_left = operations
         self._offset_ns = now_ns - self._began_ns
-        self._generator = _speed_up(self._generator)
+        self._generator = _set_interval(self._generator, interval_ns)
 
     def end(self, unfinished: UnfinishedPhase) -> None:
         """Save the round's late outcomes and unsent operations for the next round."""
@@ -72,7 +59,7 @@ class ResumedLoad:
     def step(self, context: Context) -> Step:
         while self._missed_events:
             self._generator = self._generator.update(*self._missed_events.pop(0))
-        if not self._open_probes or not self._operations_left:
+        if not self._operations_left:
             return None, DONE
 
         step: Invocation | Pending | None = self._unsent.pop(context.worker, None)
@@ -89,32 +76,23 @@ class ResumedLoad:
         return step, self
 
     def update(self, context: Context, event: Event) -> Generator:
-        """Pass an outcome on to the load, and close the probes that it satisfies."""
+        """Pass an outcome on to the load."""
         self._generator = self._generator.update(self._shift_to_load_time(context), event)
-        if event.outcome is Outcome.OK and event.applied:
-            kind = self._meanings.kind(event.f, event.argument)
-            node = self._nodes[event.worker % len(self._nodes)]
-            keys = collect_keys([event], self._meanings)
-            self._open_probes = [
-                probe
-                for probe in self._open_probes
-                if not (probe.kind == kind and probe.node in (None, node) and probe.keys <= keys)
-            ]
         return self
 
     def _shift_to_load_time(self, context: Context) -> Context:
         return structs.replace(context, time_ns=context.time_ns + self._offset_ns)
 
 
-def _speed_up(generator: Generator) -> Generator:
-    """Return the generator with the interval of its rate limiter cut to at most `INTERVAL_NS`.
+def _set_interval(generator: Generator, interval_ns: int) -> Generator:
+    """Return the generator with a new interval in its rate limiter; for 0, at most `INTERVAL_NS`.
 
     The rate limiter is a `Spaced`, possibly inside wrappers. The start times that it has already
     assigned (`next_ns`, `claims`) are reset. A generator without one keeps its rate.
     """
     if isinstance(generator, Spaced):
-        interval_ns = min(generator.interval_ns, INTERVAL_NS)
+        interval_ns = interval_ns or min(generator.interval_ns, INTERVAL_NS)
         return structs.replace(generator, interval_ns=interval_ns, next_ns=0, claims=())
     if isinstance(generator, Wrapper):
-        return structs.replace(generator, generator=_speed_up(generator.generator))
+        return structs.replace(generator, generator=_set_interval(generator.generator, interval_ns))
     return generator

@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from msgspec import structs
+
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Outcome
@@ -47,6 +49,7 @@ class Retries:
     limit_s: no attempt begins after this time.
     first_example: the index of the example for the first attempt. Each further attempt takes the
         next example, since the failure may be specific to the key of the previous one.
+    interval_ns: the least time between two operations.
     """
 
     def __init__(
@@ -58,7 +61,8 @@ class Retries:
         nodes: Sequence[str],
         tries: int,
         limit_s: float,
-        first_example: int,
+        first_example: int = 0,
+        interval_ns: int = 0,
     ) -> None:
         self._retry = retry
         self._meanings = meanings
@@ -66,19 +70,20 @@ class Retries:
         self._tries = tries
         self._limit_ns = limit_s * 1e9
         self._first_example = first_example
+        self._interval_ns = interval_ns
+        self._next_ns = 0
         self._queue = [self._prepare_attempt(_Task(probe)) for probe in probes]
         self._running: dict[int, _Task] = {}
         """The task that each busy worker is attempting."""
-        self.unreached_probes: list[Probe] = []
-        """The probes for which there was no time."""
 
     def step(self, context: Context) -> Step:
         if context.time_ns >= self._limit_ns:
-            self.unreached_probes += [task.probe for task in self._queue]
             self._queue.clear()
         task = self._running.get(context.worker) or self._assign_task(context.worker)
         if task is not None:
-            return task.steps[0], self
+            at_ns = max(self._next_ns, context.time_ns)
+            self._next_ns = at_ns + self._interval_ns
+            return structs.replace(task.steps[0], at_ns=at_ns), self
         return (PENDING, self) if self._queue or self._running else (None, DONE)
 
     def update(self, context: Context, event: Event) -> Generator:

@@ -10,7 +10,7 @@ that waits for only 20 s then gets these outcomes:
     the system                        the wait ends at  has_settled  other fields that are set
     settles at 5 s                    5 s               True
     settles suddenly at 15 s          15 s              True         reason
-    drains a backlog until 45 s       45 s              True         reason, is_draining
+    drains a backlog until 45 s       45 s              True         reason
     never shows progress              20 s              False        reason, shortened_to_s
 """
 
@@ -45,7 +45,7 @@ class SettleOutcome:
     reason: str | None = None
     """What the system last reported; None if it settled within its recovery bound."""
     is_draining: bool = False
-    """Whether it was still working off a backlog after its recovery bound."""
+    """Whether it was still working off a backlog when the time was up."""
     shortened_to_s: float | None = None
     """How long a hunt has waited, if it gave up before the system's own limit."""
 
@@ -115,9 +115,7 @@ class Settler:
 
             # The system is late. If it settles after all, the result says what it was busy with.
             if asked_s > from_s + self.bound_s:
-                outcome_once_settled = SettleOutcome(
-                    has_settled=True, reason=reason, is_draining=is_draining
-                )
+                outcome_once_settled = SettleOutcome(has_settled=True, reason=reason)
             self.timing.wait(self.control, pause_after(self._running_s() - asked_s, POLL_S))
 
     def _describe_timeout(

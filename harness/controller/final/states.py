@@ -8,15 +8,15 @@ then again from `CHECK_SERVICE` until it reaches `DONE`:
     READ
     CHECK_SERVICE -> AWAIT_ANSWER, READ_OTHER_SERVERS, AWAIT_KEYS or READ_RETURNED_NODE
     CHECK_DATA    -> AWAIT_DATA
-    PLAN_RETRIES  -> DONE, if nothing is left to retry
-    RETRY
-    READ_BACK
+    PLAN_RETRIES  -> RETRY
+    READ_BACK     (once nothing is left to retry, and again after the sample)
+    SAMPLE
 
-Each state on the right performs one round of reads. Like `READ_BACK`, it leads to `CHECK_SERVICE`.
+Each state on the right performs one round. Like the last two, it leads to `CHECK_SERVICE`.
 The checks are separate states because each is costly, and is made only if those before it pass.
 
-The invariant: `RETRY` is reached only while no key is unread and no data is known to be missing,
-because a new write could hide a loss.
+The invariant: `RETRY` and `SAMPLE` are reached only while no key is unread and no data is known
+to be missing, because a new write could hide a loss.
 """
 
 from __future__ import annotations
@@ -53,6 +53,8 @@ class State(Enum):
     failed."""
     RETRY = auto()
     """Perform these operations."""
+    SAMPLE = auto()
+    """Send enough operations to compare the share of failures with that before the faults."""
     READ_BACK = auto()
     """Read the keys that retries have written."""
     DONE = auto()
@@ -102,6 +104,9 @@ class Situation:
     """Whether the run postponed its retries of writes to wait for an absent node, and that wait has
     ended."""
 
+    needs_sample: bool = False
+    """Whether no sample was taken yet, and one could still change the verdict."""
+
     # From CHECK_DATA.
     data: Data = Data.COMPLETE
 
@@ -109,14 +114,17 @@ class Situation:
     has_probes: bool = False
     """Whether there are operations left to retry."""
 
-    # From RETRY and READ_BACK.
-    has_retry_failed: bool = False
+    # From RETRY, SAMPLE and READ_BACK.
     has_unread_writes: bool = False
     """Whether retries have written keys that were not read afterwards."""
 
     @property
     def can_read(self) -> bool:
         return not self.is_silent and not self.has_lost_key
+
+    @property
+    def may_write(self) -> bool:
+        return self.data is Data.COMPLETE and self.are_reads_complete
 
 
 def choose_next_state(state: State, situation: Situation) -> State:  # noqa: PLR0911 - a table
@@ -135,10 +143,6 @@ def choose_next_state(state: State, situation: Situation) -> State:  # noqa: PLR
             return _choose_after_data_check(situation)
         case State.PLAN_RETRIES:
             return State.RETRY if situation.has_probes else _choose_ending(situation)
-        case State.RETRY if situation.has_unread_writes and not situation.has_retry_failed:
-            # Read the writes back now only if all retries succeeded. Otherwise more retries are
-            # likely to follow, and the writes of all rounds are read back together later.
-            return State.READ_BACK
         case _:
             return State.CHECK_SERVICE
 
@@ -164,11 +168,12 @@ def _choose_after_data_check(situation: Situation) -> State:
     if situation.data is Data.LATE:
         return State.AWAIT_DATA
 
-    may_write = situation.data is Data.COMPLETE and situation.are_reads_complete
-    if may_write and not situation.is_decided:
+    if situation.may_write and not situation.is_decided:
         return State.PLAN_RETRIES
     return _choose_ending(situation)
 
 
 def _choose_ending(situation: Situation) -> State:
-    return State.READ_BACK if situation.has_unread_writes else State.DONE
+    if situation.has_unread_writes:
+        return State.READ_BACK
+    return State.SAMPLE if situation.may_write and situation.needs_sample else State.DONE

@@ -45,6 +45,7 @@ class Database(System):
     home: str | None = None
     can_roll_back = False  # after an upgrade, an old release often cannot read the files
     settle_limit_s = 120.0
+    stops_on_corruption = True  # a server refuses to start with files whose checksums are wrong
     # The most data that a hunt writes to fill the store. Comparing replicas has to read all of it.
     max_fill_bytes = 96 * 1024 * 1024
     log_lines: LogLines = LogLines()

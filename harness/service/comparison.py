@@ -1,0 +1,235 @@
+"""The rule of recovery: after its bound, the system must serve as it did before the faults.
+
+The problem: a single success shows that something is not dead, but not that it is well. After one
+restart, a store may fail six requests in ten for ever.
+
+The method: a *sample* of operations after healing is compared with the *baseline*, the load before
+the first fault. There is a `Comparison` of the shares of failures for each kind of operation, and
+for each kind at each node. Nodes are matched by rank, not by name, since a failover may swap their
+parts (`servers.py`). Unknown outcomes are also compared by themselves, so that the usual conflicts
+cannot hide new errors.
+
+Samples come from two sources: the load, wherever it went on beyond the bound without a fault, and
+the end of the final phase (`controller/final/sampler.py`).
+
+For example, none of 300 writes failed before the faults. Then a sample of 200 writes at n1 with
+
+- up to 2 failures *is as good*, and needs no further sample;
+- 9 or more *is worse*, and cannot be valid if it is the last sample of the final phase;
+- 10 or more *is clearly worse*, which is an anomaly: the statistical test rules out a coincidence.
+
+What fails completely is the business of `checklist.py`, which needs only a few attempts for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.rules import Rule
+from splitbrain.service.chance import Shares, Tally, estimate_chance
+from splitbrain.service.exemptions import Circumstances
+from splitbrain.service.kinds import MIN_ATTEMPTS
+from splitbrain.service.model import Outage, QuietPeriod
+
+WORSE_SHARE = Rule.UNPROVED_OUTAGE["worse_share"]
+FALSE_ALARMS = Rule.UNPROVED_OUTAGE["false_alarms"]
+HARMLESS_SHARE = 0.01
+"""So many new failures need no further sample."""
+LAST_PART = 0.2
+"""The part of the recovery bound that shows whether failures were still going on as it ended."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Comparison:
+    """The failures of a sample, beside those before the faults."""
+
+    kind: str | None
+    """None for operations of all kinds."""
+    node: str | None
+    """None for the clients of all nodes."""
+    failed_rows: Integers
+    sample: Tally
+    baseline: Tally
+
+    @property
+    def is_as_good(self) -> bool:
+        return self.sample.share <= self._allow(HARMLESS_SHARE)
+
+    @property
+    def is_worse(self) -> bool:
+        # All nodes together have several times the attempts, so a smaller difference counts.
+        new_share = WORSE_SHARE if self.node else WORSE_SHARE / 2
+        return self.sample.failures >= MIN_ATTEMPTS and self.sample.share >= self._allow(new_share)
+
+    @property
+    def is_clearly_worse(self) -> bool:
+        is_large = self.is_worse and self.sample.share >= self._allow(WORSE_SHARE)
+        return is_large and self.chance <= FALSE_ALARMS
+
+    @cached_property
+    def chance(self) -> float:
+        """The p-value of Fisher's exact test, which is `estimate_chance` with one answer fewer."""
+        failures, attempts = self.baseline
+        if failures == attempts:
+            return 1.0
+        return estimate_chance(self.sample, Tally(failures, attempts - 1))
+
+    def _allow(self, new_share: float) -> float:
+        """Return the share of failures if each request met the usual ones twice, and some new ones.
+
+        Conflicts vary with the keys and with the speed of the nodes, so they get that much room.
+        """
+        return 1 - (1 - self.baseline.share) ** 2 * (1 - new_share)
+
+
+class Comparer:
+    """Compares samples of one run with its baseline."""
+
+    def __init__(self, run: Circumstances) -> None:
+        self._run = run
+        self._service = run.service
+
+    @cached_property
+    def has_failed(self) -> Booleans:
+        """The operations that got no answer. A refusal that the workload declares is an answer."""
+        service = self._service
+        meanings = service.meanings
+        may_be_refused = meanings.rows(
+            service.history, lambda f: f.is_declared and f.may_be_refused
+        )
+        is_declared = may_be_refused & ~service.shows_outage & service.ended_without_client_bug
+        is_declared |= self._run.refusals.on_removed_keys
+        return ~service.is_proper_reply & ~is_declared
+
+    @cached_property
+    def _must_be_served(self) -> Booleans:
+        """The operations at nodes that have ever served their kind, and are not exempt."""
+        service = self._service
+        selected = np.zeros_like(service.is_ok)
+        for node in self._run.nodes.expected_to_serve:
+            for kind in service.kind_masks:
+                attempts = service.select(kind, node) & service.has_ended
+                selected |= attempts & service.is_proper_reply[attempts].any()
+        return selected
+
+    def select(self, from_ns: float, until_ns: float) -> Integers:
+        """Return the operations that lie between two times, as a sample."""
+        service = self._service
+        is_within = (service.started_ns >= from_ns) & (service.ended_ns <= until_ns)
+        return np.flatnonzero(is_within & self._must_be_served)
+
+    def compare(self, sample: Integers) -> Iterator[Comparison]:
+        """Yield the comparisons of a sample, for each kind and each kind at each node."""
+        service = self._service
+        servers = self._run.servers
+        # In the baseline every refusal counts, since a probe may be refused for the same reasons.
+        was_unserved = ~service.is_proper_reply
+        is_error = self.has_failed & service.has_unknown_outcome
+        for kind, is_kind in service.kind_masks.items():
+            rows = servers.leave_out_followers(kind, sample[is_kind[sample]], self.has_failed)
+            before = servers.leave_out_followers(kind, servers.find_baseline(kind), was_unserved)
+            yield from self._compare_nodes(kind, rows, self.has_failed, before, was_unserved)
+            if was_unserved[before].any():
+                had_error = service.has_unknown_outcome
+                yield from self._compare_nodes(kind, rows, is_error, before, had_error)
+
+        # If every node answered everything, the kinds can be pooled, which gives more evidence.
+        before = np.flatnonzero(service.is_before_faults)
+        counts = {servers.count_before_faults(kind) for kind in service.kind_masks}
+        all_served = len(service.rank_nodes(before, was_unserved)) == min(counts, default=0)
+        if all_served and not was_unserved[before].any():
+            yield from self._compare_nodes(None, sample, self.has_failed, before, was_unserved)
+
+    def _compare_nodes(
+        self,
+        kind: str | None,
+        rows: Integers,
+        has_failed: Booleans,
+        baseline_rows: Integers,
+        had_failed: Booleans,
+    ) -> Iterator[Comparison]:
+        """Yield the comparison of all nodes together, and that of each node by its rank.
+
+        The second best node is compared with the second best one of the baseline, together with all
+        worse ones. That gives a larger baseline, and is never unfair to the system.
+        """
+
+        def compare(node: str | None, now: Integers, before: Integers) -> Comparison:
+            return Comparison(
+                kind=kind,
+                node=node,
+                failed_rows=now[has_failed[now]],
+                sample=Tally.of(has_failed[now]),
+                baseline=Tally.of(had_failed[before]),
+            )
+
+        yield compare(None, rows, baseline_rows)
+        if had_failed[baseline_rows].any():
+            ranked_before = [*self._service.rank_nodes(baseline_rows, had_failed).values()]
+        else:
+            ranked_before = [baseline_rows]  # all nodes share the first rank
+        for rank, (node, node_rows) in enumerate(
+            self._service.rank_nodes(rows, has_failed).items()
+        ):
+            yield compare(
+                node, node_rows, np.concatenate(ranked_before[rank:] or ranked_before[-1:])
+            )
+
+    def find_partial_outages(self) -> Iterator[Outage]:
+        """Yield the worst comparison of each sample that rules out a valid verdict."""
+        service = self._service
+        for period in service.quiet_periods[1:]:
+            if self._find_end_ns(period) > period.from_ns + service.bound_ns:
+                comparisons = self.compare(self._select_late_load(period))
+                clearly_worse = [found for found in comparisons if found.is_clearly_worse]
+                yield from self._describe_worst(clearly_worse, period, period.from_ns)
+
+        record = service.final_record
+        if service.had_faults and record.first_sample_ns and record.last_sample_ns:
+            comparisons = self.compare(self.select(*record.last_sample_ns))
+            worse = [found for found in comparisons if found.is_worse]
+            yield from self._describe_worst(
+                worse, service.quiet_periods[-1], record.first_sample_ns
+            )
+
+    def _find_end_ns(self, period: QuietPeriod) -> int:
+        return min(period.until_ns, self._service.final_start_ns)
+
+    def _select_late_load(self, period: QuietPeriod) -> Integers:
+        """Return the operations of the load after the recovery bound, without one disturbance.
+
+        A system that has recovered may stumble again, as in an election, and then gets a bound of
+        its own. So the stretch of that length with the most failures is left out.
+        """
+        service = self._service
+        bound_ns = service.bound_ns
+        due_ns = period.from_ns + bound_ns
+        rows = self.select(due_ns, self._find_end_ns(period))
+        failures_ns = np.sort(service.started_ns[rows[self.has_failed[rows]]])
+        last_part = self.select(due_ns - LAST_PART * bound_ns, due_ns)
+        if not len(failures_ns) or any(found.is_worse for found in self.compare(last_part)):
+            return rows
+
+        counts = np.searchsorted(failures_ns, failures_ns + bound_ns) - np.arange(len(failures_ns))
+        since_worst_ns = service.started_ns[rows] - failures_ns[counts.argmax()]
+        others: Integers = rows[(since_worst_ns < 0) | (since_worst_ns >= bound_ns)]
+        return others
+
+    def _describe_worst(
+        self, comparisons: list[Comparison], period: QuietPeriod, from_ns: int
+    ) -> Iterator[Outage]:
+        """Yield the comparison with the strongest evidence, if any, with its failures as an outage.
+
+        from_ns: the time from which the recovery bound counts.
+        """
+        if comparisons:
+            worst = min(comparisons, key=lambda found: (found.chance, -found.sample.share))
+            outage = self._service.build_outage(
+                worst.kind, worst.node, worst.failed_rows, period, from_ns, chance=worst.chance
+            )
+            yield replace(outage, shares=Shares(worst.sample, worst.baseline))

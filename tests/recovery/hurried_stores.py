@@ -1,0 +1,33 @@
+"""Stores that fail some requests, rightly or not."""
+
+from __future__ import annotations
+
+import random
+
+from recovery.order_store import Healthy
+
+
+class RateLimited(Healthy):
+    """It refuses what exceeds `amount` requests a second, after a burst of twenty."""
+
+    free_ns = 0
+
+    def _perform(self, now_ns, node, session, f, key, argument):
+        interval_ns = 1e9 / self.amount
+        if self.free_ns > now_ns + 20 * interval_ns:
+            return {"refused": "slow down"}
+        self.free_ns = max(self.free_ns, now_ns) + interval_ns
+        return super()._perform(now_ns, node, session, f, key, argument)
+
+
+class Flaky(Healthy):
+    """The share `amount` of all requests gets an error."""
+
+    def reply(self, node, f, key, argument):
+        self.count += 1
+        return {"error": "oops"} if random.Random(self.count).random() < self.amount else None
+
+
+class FlakyAfterRestart(Flaky):
+    def reply(self, node, f, key, argument):
+        return super().reply(node, f, key, argument) if self.has_restarted else None
