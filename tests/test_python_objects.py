@@ -187,7 +187,7 @@ def test_the_typed_arguments_are_the_options(command, typed):
 
 def test_two_checkers_of_one_name_get_advice(runner):
     with pytest.raises(pytest.fail.Exception, match="give it a different `name`"):
-        runner.run(checker=Counts("stats"), **SHORT)
+        runner.run(checker=[Counts(), Counts()], **SHORT)
 
 
 def test_a_file_with_relative_imports_gets_advice_that_works(tmp_path, monkeypatch):

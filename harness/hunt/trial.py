@@ -56,6 +56,7 @@ from splitbrain.findings.failures import (
 )
 from splitbrain.findings.incidents import Incident, split_into_incidents
 from splitbrain.parallel.clusters.call import Call
+from splitbrain.plugins.calls import is_users
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.early_stop import end_load_at_violation
 from splitbrain.runs.execute import execute
@@ -190,7 +191,8 @@ def prepare_for_hosts(
 
     def limit_search(checker: Checker) -> Checker:
         """Return a built-in checker with `SEARCH_S` as its time limit, if it takes one."""
-        parameters = checker.parameters() if catalog.is_builtin("checker", checker.name) else {}
+        is_builtin = catalog.is_builtin("checker", checker.name) and not is_users(checker)
+        parameters = checker.parameters() if is_builtin else {}
         # A user's model is named as in "file.py:Name". Its checker is left as it is.
         has_users_model = ":" in str(parameters.get("model"))
         if "time_limit_s" not in parameters or has_users_model:

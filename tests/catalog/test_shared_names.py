@@ -28,6 +28,7 @@ from splitbrain.core.guarantee import UNPROMISED_CHECKERS_FACT, Guarantee
 from splitbrain.core.plugin import implemented, members_of
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Floor
+from splitbrain.hunt.trial import prepare_for_hosts
 from splitbrain.plugins.adapter import warnings_of
 from splitbrain.plugins.references import passing
 from splitbrain.report.null_monitor import NullMonitor
@@ -338,3 +339,17 @@ def test_an_installed_checker_runs_only_if_it_is_named():
     prepared = prepare(make_plan())
     assert all(type(checker).__module__.startswith("splitbrain.") for checker in prepared.checkers)
     assert not prepared.warnings
+
+
+def test_a_hunt_keeps_a_users_checker_that_has_a_builtin_name_and_a_time_limit(name_of):
+    class Mine(Checker):
+        name = "linearizable"
+
+        def __init__(self, time_limit_s=1.0):
+            self.time_limit_s = time_limit_s
+
+        def check(self, evidence):
+            return Verdict.of([], mine=1)
+
+    plan = make_plan(checkers=(name_of(Mine),))
+    assert "mine" in simulate(plan, prepared=prepare_for_hosts(plan)).verdicts["linearizable"].stats
