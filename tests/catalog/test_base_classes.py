@@ -45,6 +45,7 @@ from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 LEASE = {"lock_lease_s": 2.0}
+ETCD = {"recovery_bound_s": 15.0, "stops_on_corruption": True, **LEASE}
 TOPOLOGY = Topology(addresses={"n1": "127.0.0.1"})
 
 
@@ -159,8 +160,8 @@ def test_a_checker_needs_a_history_by_default():
         (System, {"consistency_levels": {"set": "eventual"}}, {"set": "eventual"}),
         (System, {"__init__": lambda self: setattr(self, "failover_s", 2)}, {"failover_s": 2}),
         (System, {"__init__": lambda self: setattr(self, "facts", {"own": 1})}, {"own": 1}),
-        (Etcd, {"failover_s": 2}, {"recovery_bound_s": 15.0, "failover_s": 2, **LEASE}),
-        (Etcd, {"facts": {**Etcd.facts, "own": 1}}, {"recovery_bound_s": 15.0, "own": 1, **LEASE}),
+        (Etcd, {"failover_s": 2}, {**ETCD, "failover_s": 2}),
+        (Etcd, {"facts": {**Etcd.facts, "own": 1}}, {**ETCD, "own": 1}),
         (Etcd, {"facts": {}}, LEASE),
         (Etcd, {"facts": {}, "client": lambda *_: None}, {}),
         (object, {"facts": {}, "initial": 100, "availability": "high"}, {}),

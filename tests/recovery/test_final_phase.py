@@ -168,11 +168,11 @@ def test_answers_that_always_differ_prove_no_loss():
 
 
 @pytest.mark.parametrize("workload", [*BUILT_IN, "queue", "mutex", "Orders", "Shop"])
-def test_a_healthy_run_pays_at_most_two_seconds(workload):
+def test_a_healthy_run_pays_less_than_the_bound(workload):
     run = run_of("Healthy", workload)
     assert run.verdicts["recovery"].valid, why(run)
     assert not names(run)
-    assert seconds_after_healing(run, since(run, "retry")[-1]) <= 2
+    assert seconds_after_healing(run, since(run, "retry")[-1]) < BOUND_S
 
 
 def test_a_users_checker_does_not_see_the_retries():

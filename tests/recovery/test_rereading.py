@@ -124,7 +124,9 @@ def count_anomalies(run):
 
 
 def measure_final_phase_s(run):
-    return (run.evidence.history.start_ns.max() - run.evidence.phase_start_ns("final")) / 1e9
+    """Return for how long the run read, before it began its retries."""
+    until_ns = run.evidence.phase_start_ns("retry") or run.evidence.history.start_ns.max()
+    return (until_ns - run.evidence.phase_start_ns("final")) / 1e9
 
 
 @pytest.mark.parametrize("cites", [True, False])

@@ -43,7 +43,19 @@ PLAN = Plan(
     interval_s=0.6,
     seed=3,
 )
-PHASES = ["up", "install", "setup", "main", "heal", "settle", "final", "collect", "down", "done"]
+PHASES = [
+    "up",
+    "install",
+    "setup",
+    "main",
+    "heal",
+    "settle",
+    "final",
+    "retry",
+    "collect",
+    "down",
+    "done",
+]
 
 
 @pytest.fixture
