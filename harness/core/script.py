@@ -105,9 +105,18 @@ class RunCommand(msgspec.Struct, frozen=True, tag="run-command"):
 class PauseLoad(msgspec.Struct, frozen=True, tag="pause-load"):
     """Let the workload begin no more operations, and wait for those that are in flight."""
 
+    id: int = 0
+
 
 class ResumeLoad(msgspec.Struct, frozen=True, tag="resume-load"):
-    """Let the workload go on."""
+    """Let the workload go on, whatever has paused it."""
+
+
+class EndPause(msgspec.Struct, frozen=True, tag="end-pause"):
+    """Undo one `PauseLoad`. The load stays paused if it was so before, or another pause lasts."""
+
+    pause: int
+    """The id of the `PauseLoad`."""
 
 
 # This step and `EndObjectives` enclose a part of the test whose requests must meet the objectives.
@@ -151,6 +160,7 @@ ScriptStep = (
     | RunCommand
     | PauseLoad
     | ResumeLoad
+    | EndPause
     | BeginObjectives
     | EndObjectives
     | End
@@ -174,12 +184,18 @@ class Call(msgspec.Struct, frozen=True, omit_defaults=True):
     step: ScriptStep
     line: SourceLine
     delay_s: Seconds = 0.0
-    """The time that the test's own code took before the step."""
+    """The time from the last beginning or end of a step until this one."""
     nodes: tuple[str, ...] = ()
     """The nodes that the step told the test, such as the leader."""
     # A test may catch the error of a step and go on. The same failure must not spoil its replay.
     may_fail: bool = False
     """Whether a replay can be valid if the step fails, for example because it failed before."""
+    id: int = 0
+    """Tells the calls of a test apart. Scripts of tests that could not use threads have none."""
+    beside: tuple[int, ...] = ()
+    """The ids of the calls of other threads that were under way when this one began."""
+    threads: int = 1
+    """How many threads of the test could take steps at that time."""
 
 
 class Script(msgspec.Struct, frozen=True, kw_only=True):
@@ -223,6 +239,8 @@ class Answer(msgspec.Struct, frozen=True):
     """For an operation, its position in the journal."""
     now_s: float = 0.0
     """The time since the load began, divided by the cluster's pace."""
+    call: int = 0
+    """The id of the `Call`."""
 
 
 class ClusterDescription(msgspec.Struct, frozen=True, kw_only=True):

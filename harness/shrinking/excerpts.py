@@ -216,7 +216,7 @@ class _ScriptExcerpts(Excerpts):
         yield structs.replace(call, step=step)
         if isinstance(step, AwaitFault) and self.lives[step.fault].kind in kills:
             # A restarted machine comes back by itself, but a killed daemon must be healed.
-            yield Call(Heal(step.fault, RESTART_S), call.line)
+            yield Call(Heal(step.fault, RESTART_S), call.line, beside=call.beside)
 
 
 def _keep_faults(script: Script, faults: frozenset[str]) -> Script:

@@ -9,7 +9,7 @@ from timed_runs import fault, ns
 
 from splitbrain import Objectives
 from splitbrain.controller.script.client_steps import ClientSteps
-from splitbrain.core.script import BeginObjectives, EndObjectives, SourceLine
+from splitbrain.core.script import BeginObjectives, EndObjectives, PauseLoad, SourceLine
 
 BOUND_S = 10
 LINE = SourceLine("test_it.py", 1, "with cluster.require(max_failed=0):")
@@ -61,7 +61,7 @@ def test_a_block_awaits_the_requests_that_are_open_when_it_begins_and_ends():
 def test_a_pause_restarts_the_bound_only_if_it_begins_within_it(paused_s, restarts):
     run = Run()
     run.now_s = paused_s
-    assert not run.is_waiting(run.steps.pause_load())
+    assert not run.is_waiting(run.steps.pause_load(PauseLoad(1)))
     run.now_s = 40
     run.steps.resume_load()
     assert run.steps.held_until_ns == ([ns(40)] if restarts else [])

@@ -167,6 +167,7 @@ def test_nodes_swap_their_parts_but_keys_stay():
         ClusterDescription(nodes=nodes, client_nodes=nodes, roles={}, recovery_bound_s=1, pace=1)
     )
 
+    source.next_call(None)
     source.answer(Answer(nodes=("n2",)))
     assert source.next_call(None).step == Inject(
         "cut", "partition", ["n2"], {"grudge": {"n1": ["n3"]}}

@@ -182,8 +182,8 @@ class Steering:
     takes_requests: bool = False
     """Whether the reserved workers take part in the next phase. That phase then goes on after its
     generator has ended, so that the test can still send operations."""
-    on_completion: Callable[[Worker, Invocation, Complete], None] | None = None
-    """Called when one of the generator's operations has ended."""
+    on_completion: tuple[Callable[[Worker, Invocation, Complete], None], ...] = ()
+    """Each is called when one of the generator's operations has ended."""
 
 
 class EventInterpreter(ABC):
@@ -560,7 +560,7 @@ class EventInterpreter(ABC):
     ) -> None:
         """Tell the generator how one of its operations has ended."""
         self._held_operations -= 1
-        if (on_completion := self.steering.on_completion) is not None:
+        for on_completion in self.steering.on_completion:
             on_completion(worker, operation, record)
 
         event = Event(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import selectors
 import socket
+from contextlib import suppress
 
 import msgspec
 
@@ -53,6 +54,11 @@ class Channel:
             return False
         except OSError:
             return True
+
+    def hang_up(self) -> None:
+        """End the connection for both sides, and so wake a thread that is in `receive`."""
+        with suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         self._socket.close()

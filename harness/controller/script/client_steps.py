@@ -35,6 +35,8 @@ from splitbrain.core.script import (
     AwaitReply,
     BeginObjectives,
     EndObjectives,
+    EndPause,
+    PauseLoad,
     RequiredBlock,
     Send,
     SourceLine,
@@ -42,8 +44,11 @@ from splitbrain.core.script import (
 )
 from splitbrain.core.value import canonical
 
+_FIRST_PAUSE = 0
+"""The id of the pause with which a test without load begins."""
 
-@dataclass(slots=True)
+
+@dataclass(slots=True, eq=False)
 class _OperationCounter:
     """Counts the operations that a wait is about. The clients' threads call `add`."""
 
@@ -95,7 +100,16 @@ class ClientSteps:
     """When the last operation in flight ended after the load was paused, on the journal's clock."""
     _paused_at_s: float = 0.0
     """When the test asked for the pause, in seconds since the start of the load."""
+    _pauses: set[int] = field(default_factory=set)
+    """The ids of the pauses that hold the load back now."""
+    _enclosing_pauses: dict[int, set[int]] = field(default_factory=dict)
+    """For each pause that no `EndPause` has undone, those that held the load when it began."""
     _requests: dict[int, Request] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if self.workers.steering.is_paused:  # the test has started without load
+            self._pauses.add(_FIRST_PAUSE)
+            self._enclosing_pauses[_FIRST_PAUSE] = set()
 
     def send(self, step: Send) -> Waiting[Answer]:
         """Begin an operation with a client that is reserved for the test; do not await its end."""
@@ -148,30 +162,45 @@ class ClientSteps:
         pacer = self.pacer
         counter = _OperationCounter(step, older=self.workers.load_in_flight())
         began_s = pacer.now_s()
-        self.workers.steering.on_completion = counter.add
+        steering = self.workers.steering
+        steering.on_completion += (counter.add,)
         if step.timeout_s is None:
             yield from self._wait_while_progressing(counter)
         else:
             yield from pacer.wait_until(
                 lambda: counter.outcomes["ok"] >= step.count, step.timeout_s
             )
-        self.workers.steering.on_completion = None
+        steering.on_completion = tuple(add for add in steering.on_completion if add != counter.add)
 
         if counter.outcomes["ok"] < step.count:
             return Answer(counter.describe(pacer.now_s() - began_s), StepStatus.TIMED_OUT)
         return Answer(f"{step.count} succeeded")
 
-    def pause_load(self) -> Waiting[Answer]:
+    def pause_load(self, step: PauseLoad) -> Waiting[Answer]:
+        self._enclosing_pauses[step.id] = set(self._pauses)
+        self._pauses.add(step.id)
+        return (yield from self._hold_load())
+
+    def end_pause(self, step: EndPause) -> Waiting[Answer]:
+        """Restore the state before a pause, except for pauses that have ended meanwhile."""
+        self._pauses |= self._enclosing_pauses.pop(step.pause, set())
+        self._pauses.intersection_update(self._enclosing_pauses)
+        if self._pauses:
+            return (yield from self._hold_load())
+        return self.resume_load()
+
+    def _hold_load(self) -> Waiting[Answer]:
         if not self.workers.steering.is_paused:
             self._paused_at_s = self.pacer.now_s()
             self.workers.steering.is_paused = True
             self._idle_since_ns = self.pacer.scheduler.now_ns()
-        while self.workers.load_in_flight():
+        while self.workers.steering.is_paused and self.workers.load_in_flight():
             yield
             self._idle_since_ns = self.pacer.scheduler.now_ns()
         return Answer("the load was paused")
 
     def resume_load(self) -> Answer:
+        self._pauses.clear()
         if self.workers.steering.is_paused:
             self.pauses_ns.append((self._idle_since_ns, self.pacer.scheduler.now_ns()))
             if self._has_paused_within_bound():

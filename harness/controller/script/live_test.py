@@ -41,7 +41,7 @@ class LiveTest:
         self._connect().send(cluster)
 
     def next_call(self, timeout_s: float | None) -> Call | None:
-        self.is_awaiting_call = True
+        self.is_awaiting_call = timeout_s != 0
         try:
             message = self._connect().receive(timeout_s)
         finally:

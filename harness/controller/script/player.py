@@ -9,22 +9,22 @@ like a scenario whose next step is not known yet. The load lasts until the step 
 test sends when it leaves the block.
 
 Methods that return `Waiting` are generators, in which `yield` hands control back to the scheduler.
-On real hosts, the player yields while it waits for the test. In the simulator it blocks instead, so
-virtual time stands still, and a seed repeats the run exactly.
+A `Dispatcher` receives the steps, and lets those of several threads go on side by side.
 
 The *source* of the steps is either a *live* test that is running now, or the replay of a stored
 script. A `Call` is a step with the line of the test that asked for it.
 
-`play` loops over `_receive`, `_perform` and the answer to the source. `_take` passes each step on
-to the helper for faults, nodes or clients. Each step is recorded twice: in the *script*, which says
-what to do in a replay, and in the *transcript*, which says for reports how the step went.
+The dispatcher calls `_perform` for each step, and `_take` passes it on to the helper for faults,
+nodes or clients. Each step is recorded twice: in the *script*, which says what to do in a replay,
+and in the *transcript*, which says for reports how the step went.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import assert_never
 
 from msgspec import structs
@@ -35,6 +35,7 @@ from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.faults.pacer import Waiting
 from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.controller.script.client_steps import ClientSteps
+from splitbrain.controller.script.dispatcher import POLL_S, Dispatcher, LeftBehindError
 from splitbrain.controller.script.fault_steps import FaultSteps
 from splitbrain.controller.script.node_steps import NodeSteps
 from splitbrain.core.errors import HarnessError, InterruptedRunError, StoreError, UsageError
@@ -56,6 +57,7 @@ from splitbrain.core.script import (
     ClusterDescription,
     End,
     EndObjectives,
+    EndPause,
     PauseLoad,
     ResumeLoad,
     RunCommand,
@@ -70,17 +72,18 @@ from splitbrain.core.script import (
 from splitbrain.core.value import Value
 from splitbrain.service.record import FinalRecord
 
-POLL_S = 0.01
-"""How often the scheduler resumes the player. Each operation of a test takes at least this long."""
-RECEIVE_S = 0.04
-"""How long the player waits for the next step on real hosts before it yields to the scheduler. A
-step that arrives within this time starts at once."""
-SHORTEST_DELAY_S = 0.1
-"""If a test pauses for less than this between two steps, the pause is not recorded for replays."""
-LONGEST_DELAY_S = 30.0
-"""Longer pauses are recorded with this length, since the test presumably stood at a breakpoint."""
 TEXT_LIMIT = 300
 """The characters of a step's result that are stored for reports."""
+
+
+@dataclass(slots=True)
+class _Record:
+    """What is stored of a step. Steps are stored in the order in which they began."""
+
+    call: Call | None = None
+    """For the script; None if a replay leaves the step out."""
+    taken: TakenStep | None = None
+    """For the transcript; None if reports leave the step out."""
 
 
 class ScriptPlayer:
@@ -106,6 +109,10 @@ class ScriptPlayer:
         assert experiment.plan.script is not None
         pacer = scenario_player.pacer
 
+        # Let the workers accept operations from the test, even after their generator has ended.
+        workers.steering.takes_requests = True
+        workers.steering.is_paused = not experiment.plan.script.starts_load
+
         self._transcript = Transcript()
         self._experiment = experiment
         self._script = experiment.plan.script
@@ -113,7 +120,7 @@ class ScriptPlayer:
         self._scenario_player = scenario_player
         self._pacer = pacer
         self._workers = workers
-        self._calls: list[Call] = []
+        self._records: list[_Record] = []
         self._has_begun = False
         self._is_over = False
         self._faults = FaultSteps(
@@ -127,10 +134,6 @@ class ScriptPlayer:
             pacer=pacer, workers=workers, experiment=experiment, key_names=setting.key_names
         )
         self._nodes = NodeSteps(pacer=pacer, experiment=experiment, ask_leaders=ask_leaders)
-
-        # Let the workers accept operations from the test, even after their generator has ended.
-        workers.steering.takes_requests = True
-        workers.steering.is_paused = not self._script.starts_load
 
     def note_fault_state(self, fault: Fault, state: FaultState) -> None:
         """Do nothing: the player asks the scheduler for the faults that it waits for."""
@@ -151,21 +154,17 @@ class ScriptPlayer:
         if self._script.starts_load:
             yield from self._scenario_player.await_service()
 
-        try:
+        with suppress(EOFError):
             self._source.begin(self._describe_cluster())
-            while not self._is_over:
-                call = yield from self._receive()
-                answer = yield from self._perform(call)
-                # A slow cluster multiplies the test's durations by its pace, so convert back.
-                now_s = self._pacer.now_s() / self._pacer.pace
-                self._source.answer(structs.replace(answer, now_s=now_s))
-        except EOFError:
-            self._is_over = True
+            is_simulated = self._experiment.cluster.cluster_kind.is_simulated
+            dispatcher = Dispatcher(self._source, self._pacer, self._perform, is_simulated)
+            yield from dispatcher.run()
+        self._is_over = True
 
     def finish(self) -> Plan:
         """Release the clients after the load, and return the plan that repeats the run."""
         self._workers.steering.takes_requests = False
-        self._workers.steering.on_completion = None
+        self._workers.steering.on_completion = ()
         if self._has_begun:
             self._clients.resume_load()
 
@@ -175,13 +174,15 @@ class ScriptPlayer:
         # `overtime_s` is how far the load ran past its time limit. The workers check only once in
         # `PROLONG_POLL_NS` whether to continue, so one such interval is added.
         self._transcript.duration_s = round(self._pacer.overtime_s + PROLONG_POLL_NS / 1e9, 1)
-        if not (self._calls and isinstance(self._calls[-1].step, End)):
+        self._transcript.steps = [record.taken for record in self._records if record.taken]
+        calls = tuple(record.call for record in self._records if record.call)
+        if not (calls and isinstance(calls[-1].step, End)):
             self._note_problem("the test did not reach the end of its block")
 
         plan = self._experiment.plan
         if not self._source.is_live:
             return plan
-        script = structs.replace(self._script, calls=tuple(self._calls))
+        script = structs.replace(self._script, calls=calls)
         return replace(plan, script=script, nemeses=(*plan.nemeses, *self._faults.new_nemeses))
 
     def collect_facts(self) -> dict[str, Value]:
@@ -199,27 +200,11 @@ class ScriptPlayer:
             pace=topology.pace,
         )
 
-    def _receive(self) -> Waiting[Call]:
-        """Wait for the next step. Raises: EOFError if the test is gone.
-
-        The time that a live test takes between two steps is stored as the call's `delay_s`. In a
-        replay the call comes at once, and the player sleeps for that delay instead.
-        """
-        pacer = self._pacer
-        is_simulated = self._experiment.cluster.cluster_kind.is_simulated
-        began_s = pacer.now_s()
-        while (call := self._source.next_call(None if is_simulated else RECEIVE_S)) is None:
-            yield
-        yield from pacer.sleep(call.delay_s)
-
-        delay_s = (pacer.now_s() - began_s) / pacer.pace
-        if delay_s < SHORTEST_DELAY_S:
-            return call
-        return structs.replace(call, delay_s=round(min(delay_s, LONGEST_DELAY_S), 2))
-
     def _perform(self, call: Call) -> Waiting[Answer]:
         """Perform a step and record it. If it fails, the answer says so and the run continues."""
         begin_ns = self._pacer.scheduler.now_ns()
+        record = _Record()
+        self._records.append(record)
         try:
             self._require_nodes(call.step)
             if isinstance(call.step, Inject):
@@ -227,12 +212,16 @@ class ScriptPlayer:
             answer = yield from self._take(call.step, call.line)
         except (StoreError, InterruptedRunError):
             raise
+        except LeftBehindError:
+            answer = Answer(
+                "the block has ended meanwhile; join threads within it", StepStatus.FAILED
+            )
         except UsageError as error:
             answer = Answer(one_line(error), StepStatus.REFUSED)
         except HarnessError as error:
             answer = Answer(one_line(error), StepStatus.FAILED)
 
-        self._record(call, answer, begin_ns)
+        self._record(record, call, answer, begin_ns)
         return answer
 
     def _take(self, step: ScriptStep, line: SourceLine) -> Waiting[Answer]:  # noqa: C901, PLR0911, PLR0912 - a table
@@ -266,15 +255,16 @@ class ScriptPlayer:
             case AwaitOperations():
                 return (yield from self._clients.await_operations(step))
             case PauseLoad():
-                return (yield from self._clients.pause_load())
+                return (yield from self._clients.pause_load(step))
             case ResumeLoad():
                 return self._clients.resume_load()
+            case EndPause():
+                return (yield from self._clients.end_pause(step))
             case BeginObjectives():
                 return (yield from self._clients.begin_objectives(step, line))
             case EndObjectives():
                 return (yield from self._clients.end_objectives(step))
             case End():
-                self._is_over = True
                 return Answer() if step.error is None else Answer(step.error, StepStatus.FAILED)
             case _:
                 assert_never(step)
@@ -288,7 +278,7 @@ class ScriptPlayer:
             if node is not None and node not in nodes:
                 raise UsageError(f"there is no node {node!r}; there are {', '.join(nodes)}")
 
-    def _record(self, call: Call, answer: Answer, begin_ns: int) -> None:
+    def _record(self, record: _Record, call: Call, answer: Answer, begin_ns: int) -> None:
         """Add a step to the script, for replays, and to the transcript, for reports.
 
         A live test may catch the error of a failed step, so the failure is not recorded as the
@@ -299,7 +289,7 @@ class ScriptPlayer:
         has_failed = answer.status is not StepStatus.DONE
         # REFUSED means that the request itself was invalid, so replays leave the step out.
         if answer.status is not StepStatus.REFUSED:
-            self._calls.append(structs.replace(call, nodes=answer.nodes, may_fail=has_failed))
+            record.call = structs.replace(call, nodes=answer.nodes, may_fail=has_failed)
 
         if isinstance(step, End):
             if not has_failed:
@@ -309,7 +299,7 @@ class ScriptPlayer:
         elif has_failed and not (self._source.is_live or call.may_fail):
             self._note_problem(f"the step at {call.line} failed in this replay: {answer.text}")
 
-        taken = TakenStep(
+        record.taken = TakenStep(
             line=call.line,
             begin_ns=begin_ns,
             end_ns=self._pacer.scheduler.now_ns(),
@@ -319,7 +309,6 @@ class ScriptPlayer:
             healed=step.fault if isinstance(step, Heal) else None,
             invoke_index=answer.invoke_index,
         )
-        self._transcript.steps.append(taken)
 
     def _note_problem(self, text: str) -> None:
         if self._transcript.problem is None:

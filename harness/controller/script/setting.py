@@ -35,10 +35,13 @@ class CallSource(Protocol):
         """Announce that the system is ready for the first step."""
 
     def next_call(self, timeout_s: float | None) -> Call | None:
-        """Return the next step, or None if it has not come in time."""
+        """Return the next step, or None if it has not come in time.
+
+        It may come before earlier ones are answered, if the test has several threads.
+        """
 
     def answer(self, answer: Answer) -> None:
-        """Pass on what came of the last step."""
+        """Pass on what came of a step."""
 
 
 class KeyNames(Protocol):

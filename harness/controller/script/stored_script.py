@@ -6,6 +6,8 @@ elect n3. Cutting off n2 again would test something else.
 The method: the script has the nodes that each step returned. If the replay gets another node, the
 two swap their names in all later steps. So a node that the test chose as "not the leader" is again
 not the leader, however its code made that choice.
+
+A step is handed out once all earlier ones have ended, except those that it overlapped in the test.
 """
 
 from __future__ import annotations
@@ -28,17 +30,26 @@ class StoredScript:
     def __init__(self, script: Script) -> None:
         self._calls = script.calls
         self._position = 0
+        self._unanswered: dict[int, Call] = {}
         self._names: dict[str, str] = {}
         """For each node of the script, the node that plays its part in this run."""
 
     def begin(self, cluster: ClusterDescription) -> None:
         self._position = 0
+        self._unanswered = {}
         self._names = {node: node for node in cluster.nodes}
 
-    def next_call(self, timeout_s: float | None) -> Call:
+    def next_call(self, timeout_s: float | None) -> Call | None:
         if self._position == len(self._calls):
+            if self._unanswered:
+                return None
             raise EOFError
         call = self._calls[self._position]
+        if not self._unanswered.keys() <= set(call.beside):
+            return None
+
+        self._position += 1
+        self._unanswered[call.id] = call
         renamed = {
             field: self._rename(getattr(call.step, field))
             for field in _FIELDS_WITH_NODES
@@ -47,9 +58,7 @@ class StoredScript:
         return structs.replace(call, step=structs.replace(call.step, **renamed))
 
     def answer(self, answer: Answer) -> None:
-        recorded = self._calls[self._position].nodes
-        self._position += 1
-
+        recorded = self._unanswered.pop(answer.call).nodes
         expected = [self._names[node] for node in recorded if node in self._names]
         missing = [node for node in expected if node not in answer.nodes]
         unexpected = [node for node in answer.nodes if node not in expected]

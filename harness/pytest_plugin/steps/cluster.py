@@ -21,6 +21,7 @@ from splitbrain.core.script import (
     AwaitSettled,
     BeginObjectives,
     EndObjectives,
+    EndPause,
     PauseLoad,
     ResumeLoad,
     RunCommand,
@@ -61,16 +62,17 @@ class LogWatch:
 
 @dataclass(frozen=True, slots=True)
 class PausedLoad:
-    """Resumes the load at the end of a `with` block."""
+    """Undoes a pause of the load at the end of a `with` block."""
 
     _connection: Connection
+    _id: int
 
     def __enter__(self) -> None:
         pass
 
     def __exit__(self, *_error: object) -> None:
         if self._connection.is_usable:
-            self._connection.take(ResumeLoad())
+            self._connection.take(EndPause(self._id))
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,10 +168,12 @@ class LiveCluster(FaultCalls):
     def pause_load(self) -> PausedLoad:
         """Pause the workload until `resume_load`, or the end of a `with` block.
 
-        It returns once the workload's operations in flight have ended.
+        It returns once the workload's operations in flight have ended. After the block, the load
+        is as it was before.
         """
-        self._connection.take(PauseLoad())
-        return PausedLoad(self._connection)
+        step = PauseLoad(next(self._connection.ids))
+        self._connection.take(step)
+        return PausedLoad(self._connection, step.id)
 
     def resume_load(self) -> None:
         """Let the workload go on, or begin if the test started with `load=False`."""

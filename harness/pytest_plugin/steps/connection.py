@@ -1,6 +1,9 @@
 """The test's end of the connection to its run: sends a step, and blocks until it is taken.
 
 "The block" is the test's `with splitbrain.start(...)` block, within which it can take steps.
+
+Any thread may take a step. Each call has an id, and its thread waits for a future. A thread of the
+connection reads the answers, which come in any order, and completes these futures.
 """
 
 from __future__ import annotations
@@ -11,6 +14,9 @@ import linecache
 import socket
 import threading
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from contextvars import ContextVar
 from pathlib import Path
 from traceback import walk_stack
 from types import FrameType
@@ -34,13 +40,21 @@ from splitbrain.core.script import (
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
 POLL_S = 0.1
+_ENDED_EARLY = "the run has ended early"
 _ERRORS = {
     StepStatus.TIMED_OUT: WaitTimeoutError,
     StepStatus.FAILED: StepError,
     StepStatus.REFUSED: UsageError,
 }
-_PLUMBING = ("splitbrain.pytest_plugin", "splitbrain.core", "contextlib", "_pytest")
+_PLUMBING = (
+    *("splitbrain.pytest_plugin.", "splitbrain.core.", "splitbrain.controller.", "_pytest."),
+    *("contextlib.", "threading.", "concurrent.", "asyncio."),
+)
 """The modules whose stack frames are skipped when looking for the test's own line."""
+_NO_LINE = SourceLine("unknown", 0, "")
+
+CALLING_LINE: ContextVar[SourceLine] = ContextVar("calling_line", default=_NO_LINE)
+"""In a thread that runs none of the test's code, the line for which it takes steps."""
 
 
 class RunEndedError(StepError):
@@ -57,15 +71,19 @@ class Connection:
     def __init__(self, folder: Path) -> None:
         self.now_s = 0.0
         """The run's time at the end of the last step."""
-        self.last_text = ""
-        """The outcome of the last step, in words."""
         self.is_usable = False
-        """False outside of the block, and once a step was interrupted."""
+        """False outside of the block, and once a step was interrupted or the run has ended."""
         self.ids = itertools.count(1)
         """Numbers for the steps that later ones refer to."""
         self._channel: Channel | None = None
-        self._step_count = 0
+        self._reader: threading.Thread | None = None
         self._lock = threading.Lock()
+        self._call_count = 0
+        self._answers: dict[int, Future[Answer]] = {}
+        """By the id of their call, the answers that have not come yet."""
+        self._last_step = threading.local()
+        self._bystanders: set[threading.Thread] = set()
+        """The threads that are older than the block, and have taken no step."""
 
         self._listener = socket.socket(socket.AF_UNIX)
         try:
@@ -77,6 +95,15 @@ class Connection:
         self._listener.listen()
         self._listener.settimeout(POLL_S)
 
+    @property
+    def last_text(self) -> str:
+        """The outcome of this thread's last step, in words."""
+        return getattr(self._last_step, "text", "")
+
+    @last_text.setter
+    def last_text(self, text: str) -> None:
+        self._last_step.text = text
+
     def wait_for_cluster(self, has_run_ended: Callable[[], bool]) -> ClusterDescription:
         """Wait until the system is up. Raises: RunEndedError if the run ends before that."""
         self._has_run_ended = has_run_ended
@@ -85,21 +112,28 @@ class Connection:
                 self._channel = Channel(self._listener.accept()[0])
             except TimeoutError:
                 self._require_run()
-        description = msgspec.json.decode(self._exchange(call=None), type=ClusterDescription)
+        try:
+            while (message := self._channel.receive(POLL_S)) is None:
+                self._require_run()
+        except EOFError:
+            raise RunEndedError(_ENDED_EARLY) from None
+
+        self._reader = threading.Thread(target=self._read_answers, name="answers", daemon=True)
+        self._reader.start()
+        self._bystanders = set(threading.enumerate()) - {threading.current_thread()}
         self.is_usable = True
-        return description
+        return msgspec.json.decode(message, type=ClusterDescription)
 
     def take(self, step: ScriptStep) -> Answer:
         """Send a step with the test's current line, and wait until the run has taken it.
 
         Raises: WaitTimeoutError, StepError or UsageError if it was not done.
         """
-        self._step_count += 1
-        if self._step_count > STEP_LIMIT:
+        if self._call_count >= STEP_LIMIT:
             message = f"a test can take at most {STEP_LIMIT:,} steps"
             raise UsageError(message, advice="let a workload send the operations")
 
-        answer = self._send(_make_call(step, find_line(walk_stack(inspect.currentframe()))))
+        answer = self._ask(_validate(step), find_calling_line())
         if answer.status is not StepStatus.DONE:
             raise _ERRORS[answer.status](answer.text)
         return answer
@@ -109,65 +143,95 @@ class Connection:
 
         If an exception ended the block, `error` describes it, and `line` is where it was raised.
         """
-        self._send(Call(End(error), line))
-        self.is_usable = False
+        self._ask(End(error), line)
 
     def close(self) -> None:
         """Hang up. A run that has not ended heals its faults and stops, as after Ctrl-C."""
         self.is_usable = False
         self._listener.close()
         if self._channel is not None:
+            self._channel.hang_up()
+            if self._reader is not None:
+                self._reader.join()
             self._channel.close()
 
-    def _send(self, call: Call) -> Answer:
-        with self._lock:
-            if not self.is_usable:
-                message = "this cluster takes no more steps"
-                raise UsageError(message, advice="use it inside of its `with` block")
-
-            # If Ctrl-C interrupts the wait, the flag stays False. That is intended: a further step
-            # would mistake the pending answer to this one for its own.
+    def _ask(self, step: ScriptStep, line: SourceLine) -> Answer:
+        """Have the run take a step, and return its answer."""
+        try:
+            answer = self._await_answer(self._send(step, line))
+        except BaseException:
+            # The run has ended, or Ctrl-C or a timeout has interrupted the wait. Then the test must
+            # not go on, since it cannot know what the step has done.
             self.is_usable = False
-            answer = msgspec.json.decode(self._exchange(call), type=Answer)
-            self.is_usable = True
-        self.now_s = answer.now_s
+            raise
+        self.now_s = max(self.now_s, answer.now_s)
         self.last_text = answer.text
         return answer
 
-    def _exchange(self, call: Call | None) -> bytes:
-        """Send the call, if there is one, and return the run's next message."""
-        assert self._channel is not None
-        try:
-            if call is not None:
+    def _send(self, step: ScriptStep, line: SourceLine) -> Future[Answer]:
+        with self._lock:
+            if not self.is_usable:
+                advice = "use it inside of its `with` block, and join threads there"
+                raise UsageError("this cluster takes no more steps", advice=advice)
+            if isinstance(step, End):
+                self.is_usable = False
+
+            self._bystanders.discard(threading.current_thread())
+            threads = len(set(threading.enumerate()) - self._bystanders)
+            self._call_count += 1
+            call = Call(step, line, id=self._call_count, threads=threads)
+            answer = self._answers[call.id] = Future()
+            assert self._channel is not None
+            try:
                 self._channel.send(call)
-            while (message := self._channel.receive(POLL_S)) is None:
-                self._require_run()
-        except EOFError:
-            raise RunEndedError("the run has ended early") from None
-        return message
+            except EOFError:
+                raise RunEndedError(_ENDED_EARLY) from None
+            return answer
+
+    def _await_answer(self, answer: Future[Answer]) -> Answer:
+        assert self._reader is not None
+        while True:
+            # Ask this first, since the last answer may come just before the end.
+            can_come = self._reader.is_alive() and not self._has_run_ended()
+            if wait([answer], POLL_S).done:
+                return answer.result()
+            if not can_come:
+                raise RunEndedError(_ENDED_EARLY)
+
+    def _read_answers(self) -> None:
+        assert self._channel is not None
+        with suppress(EOFError):
+            while message := self._channel.receive(timeout_s=None):
+                answer = msgspec.json.decode(message, type=Answer)
+                self._answers.pop(answer.call).set_result(answer)
 
     def _require_run(self) -> None:
         if self._has_run_ended():
-            raise RunEndedError("the run has ended early") from None
+            raise RunEndedError(_ENDED_EARLY) from None
 
 
-def _make_call(step: ScriptStep, line: SourceLine) -> Call:
-    """Return the call for a step. Raises: UsageError for an invalid argument.
+def _validate(step: ScriptStep) -> ScriptStep:
+    """Return a step as the run will see it. Raises: UsageError for an invalid argument.
 
     A struct is validated only when it is decoded, so the step is converted to JSON and back.
     """
     try:
-        return Call(msgspec.json.decode(msgspec.json.encode(step), type=type(step)), line)
+        return msgspec.json.decode(msgspec.json.encode(step), type=type(step))
     except (TypeError, ValueError, msgspec.MsgspecError) as error:
         # msgspec names a field as in " - at `$.count`". Reword that to " for `count`".
         problem = str(error).replace(" - at `$.", " for `")
         raise UsageError(f"an argument of this call is wrong: {problem}") from None
 
 
+def find_calling_line() -> SourceLine:
+    """Return the line of the test on whose behalf this thread is running now."""
+    return find_line(walk_stack(inspect.currentframe()))
+
+
 def find_line(frames: Iterable[tuple[FrameType, int]]) -> SourceLine:
     """Return the first of some frames that belongs to the test, or to one of its helpers."""
     for frame, number in frames:
-        if not str(frame.f_globals.get("__name__")).startswith(_PLUMBING):
+        if not f"{frame.f_globals.get('__name__')}.".startswith(_PLUMBING):
             file = frame.f_code.co_filename
             return SourceLine(Path(file).name, number, linecache.getline(file, number).strip())
-    return SourceLine("unknown", 0, "")
+    return CALLING_LINE.get()

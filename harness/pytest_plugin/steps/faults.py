@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -86,6 +87,7 @@ class FaultCalls:
         self._description = description
         self._name_plugin = name_plugin
         self._fault_counts = Counter[str]()
+        self._counts_lock = threading.Lock()
 
     def inject(
         self,
@@ -238,8 +240,9 @@ class FaultCalls:
     ) -> ActiveFault:
         # A user's nemesis may be named like "tests/faults.py:Flood", which gives the id "Flood-1".
         short_name = Path(nemesis.rpartition(":")[2]).stem
-        self._fault_counts[short_name] += 1
-        fault_id = f"{short_name}-{self._fault_counts[short_name]}"
+        with self._counts_lock:
+            self._fault_counts[short_name] += 1
+            fault_id = f"{short_name}-{self._fault_counts[short_name]}"
 
         self._connection.take(Inject(fault_id, nemesis, self._make_target(nodes), params))
         answer = self._connection.take(AwaitFault(fault_id, timeout_s))
