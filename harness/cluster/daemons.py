@@ -250,6 +250,15 @@ class AgentDaemons(Daemons):
         errors = (self._start_errors.get((node, name)) for name in self._get_free_specs(node))
         return next(filter(None, errors), None)
 
+    @override
+    def retry_start(self, node: str) -> None:
+        """Start the failed daemons that have ended, and give the others their time limit again."""
+        with self._lock:
+            free = self._get_free_specs(node)
+            failed = {name: free[name] for name in free if (node, name) in self._start_errors}
+            self._start(node, failed)
+            self._follow_start(node, failed)
+
     def get_specs(self, node: str) -> Sequence[DaemonSpec]:
         """Return the daemons that a node has now."""
         return tuple(self._specs[node].values())

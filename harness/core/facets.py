@@ -161,6 +161,10 @@ class DaemonsDefaults(Protocol):
         """Return why a node's daemons did not get ready after their last restart, or None."""
         return None
 
+    def retry_start(self, node: str) -> None:
+        """Start once more those of a node's daemons that did not get ready, without waiting."""
+        return
+
     def is_launching(self, nodes: Collection[str]) -> bool:
         """Return whether a daemon on these nodes is yet to start, although its fault is healed.
 

@@ -128,7 +128,12 @@ class SimDaemons(Daemons):
         is_held = self._layers.held((node, self.daemon)) is not None
         if is_held or self.running(node)[self.daemon]:
             return None
-        return f"{node}: the daemon {self.daemon} ended before it was ready"
+        last_line = "".join(f": {line}" for line in list(self.nodes[node].log)[-1:])
+        return f"{node}: the daemon {self.daemon} ended before it was ready{last_line}"
+
+    def retry_start(self, node: str) -> None:
+        if self.why_not_started(node) is not None:
+            self.settle(node)
 
     def is_launching(self, nodes: Collection[str]) -> bool:
         return any(self.nodes[node].starting > 0 for node in nodes if node in self.nodes)
