@@ -3,17 +3,21 @@
 A reboot ends everything on a node and starts it again; written data survives. A power cut also
 loses what the node had written and not synced, if its disk can lose data at all.
 The fault becomes active once the machines are back and their daemons had some time to get ready. It
-stays active for its duration from then on, while the system recovers.
+stays active for its duration from then on, while the system recovers. With `stay_off`, the daemons
+of a power cut start only when it is healed.
 """
 
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import msgspec
 
 from splitbrain.core.effects import POWER_CUT, REBOOT
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import Testbed
-from splitbrain.core.fault import Injection, ResolvedFault
+from splitbrain.core.fault import ClusterView, Fault, Injection, ResolvedFault
 from splitbrain.nemeses.node_fault import (
     NodeFault,
     NoParameters,
@@ -68,11 +72,26 @@ class Reboot(NodeFault[NoParameters]):
         require_ready(testbed, injection.resolved.nodes)
 
 
+class PowerParameters(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the daemons stay down until the fault is healed."""
+
+    stay_off: bool = False
+
+
 class Power(Reboot):
     """Cuts the power of machines; see the module for what that loses."""
 
     kind = "power"
     effects = POWER_CUT
+    parameters = PowerParameters
+
+    def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
+        parameters: Any = self.read_parameters(fault)
+        resolved = super().resolve(fault, view)
+        assert isinstance(resolved.detail, dict)
+        if parameters.stay_off:  # otherwise left out, so that old seeds give the same journal
+            resolved.detail["stay_off"] = True
+        return resolved
 
     def unavailable(self, testbed: Testbed) -> str | None:
         """Return why power cannot be cut here, or would prove nothing; None if it can."""
@@ -87,4 +106,28 @@ class Power(Reboot):
         """
         hosts = require_facet(testbed.hosts, self.unavailable_reason)
         nodes = get_valid_nodes(testbed, resolved)
-        return Injection(resolved=resolved, proof=hosts.cut_power(nodes))
+        if not _stays_off(resolved):
+            return Injection(resolved=resolved, proof=hosts.cut_power(nodes))
+
+        # The machines boot at once, since only then can the cut be proved. This fault's layer keeps
+        # their daemons from starting, except where a machine starts them itself.
+        layer = resolved.fault.id
+        testbed.daemons.kill(layer, nodes)
+        proof = hosts.cut_power(nodes)
+        if started := [node for node in nodes if any(testbed.daemons.running(node).values())]:
+            testbed.daemons.kill(layer, started)
+        return Injection(resolved=resolved, proof=proof)
+
+    def heal(self, testbed: Testbed, injection: Injection) -> None:
+        """Start the daemons that stayed off. Raises: NotReadyYetError until they are ready."""
+        if not _stays_off(injection.resolved):
+            super().heal(testbed, injection)
+            return
+        if injection.proof is None:  # machines may be down, and must be back before their daemons
+            super().heal(testbed, injection)
+        testbed.daemons.heal(injection.layer)
+        require_ready(testbed, injection.resolved.nodes)
+
+
+def _stays_off(resolved: ResolvedFault) -> bool:
+    return isinstance(resolved.detail, dict) and resolved.detail.get("stay_off") is True

@@ -152,6 +152,8 @@ class Excerpts(ABC):
         A fault with a single pause keeps its recorded place. One with repeated pauses is limited to
         the candidate's places.
         """
+        if candidate.only_kills and fault.kind == "power":
+            return {}  # the kill in its place has none of its parameters
         if place := self.lives[fault.id].place:
             return {**fault.params, "at": place}
         if candidate.places and self.pauses_repeatedly(fault.id):
@@ -201,12 +203,15 @@ class _ScriptExcerpts(Excerpts):
     def _with_faults(self, candidate: Candidate) -> Plan:
         assert self._plan.script is not None
         script = _keep_faults(self._plan.script, candidate.faults)
-        calls = [changed for call in script.calls for changed in self._adapt(call, candidate)]
+        injects = {step.id: step for step in script.injects}
+        calls = [new for call in script.calls for new in self._adapt(call, injects, candidate)]
         script = structs.replace(script, calls=tuple(calls))
         nemeses = self._nemeses_for([step.kind for step in script.injects])
         return replace(self._plan, script=script, nemeses=nemeses)
 
-    def _adapt(self, call: Call, candidate: Candidate) -> Iterator[Call]:
+    def _adapt(
+        self, call: Call, injects: Mapping[str, Inject], candidate: Candidate
+    ) -> Iterator[Call]:
         """Yield a call with the kind and the parameters that a candidate asks for."""
         kills = KILLS if candidate.only_kills else {}
         step = call.step
@@ -214,9 +219,19 @@ class _ScriptExcerpts(Excerpts):
             kind = kills.get(step.kind, step.kind)
             step = structs.replace(step, kind=kind, params=self._choose_params(step, candidate))
         yield structs.replace(call, step=step)
-        if isinstance(step, AwaitFault) and self.lives[step.fault].kind in kills:
+        if isinstance(step, AwaitFault) and _restarts_at_once(injects[step.fault], kills):
             # A restarted machine comes back by itself, but a killed daemon must be healed.
             yield Call(Heal(step.fault, RESTART_S), call.line, beside=call.beside)
+
+
+def _stays_off(fault: Fault | Inject) -> bool:
+    """Return whether a fault is a power cut that keeps its nodes down until it is healed."""
+    return fault.kind == "power" and bool(fault.params.get("stay_off"))
+
+
+def _restarts_at_once(fault: Inject, kills: Mapping[str, str]) -> bool:
+    """Return whether a kill replaces a fault whose nodes came back by themselves."""
+    return fault.kind in kills and not _stays_off(fault)
 
 
 def _keep_faults(script: Script, faults: frozenset[str]) -> Script:
@@ -370,7 +385,7 @@ class _ScenarioExcerpts(Excerpts):
                 yield step
             elif step.fault in candidate.faults:
                 yield step
-                if isinstance(step, AwaitFault) and injects[step.fault].kind in kills:
+                if isinstance(step, AwaitFault) and _restarts_at_once(injects[step.fault], kills):
                     # A restarted machine comes back by itself, but a killed daemon must be healed.
                     yield Heal(step.fault, RESTART_S)
 
@@ -448,7 +463,8 @@ class _ScheduleExcerpts(Excerpts):
                 moved = at_fixed_time(moved, start_s, self.lives[fault.id].nodes)
             quiet_since_s = max(quiet_since_s, healed_s)
             if candidate.only_kills and fault.kind in KILLS:
-                moved = structs.replace(moved, kind=KILLS[fault.kind], duration_s=0.0)
+                duration_s = fault.duration_s if _stays_off(fault) else 0.0
+                moved = structs.replace(moved, kind=KILLS[fault.kind], duration_s=duration_s)
             faults.append(moved)
         load_s = quiet_since_s - skipped_s + TAIL_S if can_move else self._plan.time_limit_s
         return replace(

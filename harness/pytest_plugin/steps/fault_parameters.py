@@ -67,6 +67,12 @@ class Restart(TypedDict, total=False):
     up_s: float
 
 
+class Power(TypedDict, total=False):
+    """The parameters of `power`."""
+
+    stay_off: bool
+
+
 class Pod(TypedDict, total=False):
     """The parameters of `pod-delete` and `pod-evict`."""
 

@@ -136,9 +136,12 @@ class FaultCalls:
         """Restart machines. Healing waits until their daemons are ready."""
         return self._inject("reboot", nodes, {})
 
-    def power(self, *nodes: str) -> ActiveFault:
-        """Cut the power of machines, which lose unsynced data and start again."""
-        return self._inject("power", nodes, {})
+    def power(self, *nodes: str, **params: Unpack[parameters.Power]) -> ActiveFault:
+        """Cut the power of machines, which lose unsynced data and start again at once.
+
+        With `stay_off=True`, their daemons start only when the fault is healed.
+        """
+        return self._inject("power", nodes, params)
 
     def pod_delete(self, *nodes: str, **params: Unpack[parameters.Pod]) -> ActiveFault:
         """Delete pods, which their owner then replaces."""
