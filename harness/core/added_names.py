@@ -38,7 +38,11 @@ ADDED_NAMES: Mapping[str, tuple[str, ...]] = {
         "System.objectives",
         "System.promises_failover",
     ),
-    "0.10.0": ("System.stops_on_corruption",),
+    "0.10.0": (
+        "ConnectedClient.follow_directions",
+        "ConnectedClient.stays_at_node",
+        "System.stops_on_corruption",
+    ),
 }
 """For each release, its new names as "SPACE.NAME". The space is a base class, or "checker"."""
 

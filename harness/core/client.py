@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import IntFlag
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
@@ -140,6 +141,24 @@ class Streaming(Protocol):
 
     def listen(self, sink: Sink) -> None:
         """Pass each pushed message to `sink`, from any thread, until `close`."""
+
+
+class Directions(IntFlag):
+    """What a test wants of its client, beyond the next operation."""
+
+    NONE = 0
+    RECONNECT = 1
+    """Drop the connections, but keep the session. It applies once."""
+    STAY = 2
+    """Talk only to the own node, until other directions come."""
+
+
+@runtime_checkable
+class Directable(Protocol):
+    """Optional interface of a client that can follow a test's directions."""
+
+    def follow_directions(self, directions: Directions) -> None:
+        """Prepare for the next operation."""
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):

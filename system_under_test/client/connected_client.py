@@ -19,7 +19,14 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from splitbrain.core.client import ABSENT_ERROR_PREFIX, CancelledOperationError, Fail, Info, Reply
+from splitbrain.core.client import (
+    ABSENT_ERROR_PREFIX,
+    CancelledOperationError,
+    Directions,
+    Fail,
+    Info,
+    Reply,
+)
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.value import Value
@@ -89,6 +96,8 @@ class ConnectedClient(ABC, Generic[C]):
     keep_after_timeout: ClassVar[bool] = False
     """Set it to test a client library: the next operation then uses the same connection after a
     timeout or a cancellation, as an application would. Other errors still close the connection."""
+    stays_at_node: bool = False
+    """Set by a test's `client(node, stay=True)`. `connect` should then look for no other node."""
     node: str
     session: int
     addresses: Mapping[str, str]
@@ -141,6 +150,12 @@ class ConnectedClient(ABC, Generic[C]):
         """Prepare to talk to `node`; the first operation makes the connection."""
         self.node = node
         self.session = session
+
+    def follow_directions(self, directions: Directions) -> None:
+        """Prepare for an operation of a test; see `Directable`."""
+        self.stays_at_node = Directions.STAY in directions
+        if Directions.RECONNECT in directions:
+            self.close()
 
     def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:
         """Perform one operation with the method of the same name."""

@@ -283,8 +283,20 @@ class _WriterFindingClient(DatabaseClient[Any]):
     _writer_node: str | None = None
 
     def connect(self, timeout_s: float) -> Any:  # noqa: ANN401
+        if self.stays_at_node:
+            self._writer_node = self.node
+            return self._connect_to_own_node(timeout_s)
         self._writer_node, connection = self.protocol.writer(self.addresses, self.node, timeout_s)
         return connection
+
+    def _connect_to_own_node(self, timeout_s: float) -> Any:  # noqa: ANN401
+        """Return a connection to this client's node, even if that takes no writes."""
+        with ExitStack() as stack:
+            connection = self.protocol.connect(self.address, timeout_s)
+            stack.callback(connection.close)
+            self.protocol.start_session(connection)
+            stack.pop_all()
+            return connection
 
     def disconnect(self, connection: Any) -> None:  # noqa: ANN401
         connection.close()

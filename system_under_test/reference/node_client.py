@@ -12,6 +12,7 @@ from functools import cached_property
 from splitbrain.core.client import (
     Answer,
     ClientCore,
+    Directions,
     ListeningCore,
     NoReply,
     Reply,
@@ -47,10 +48,18 @@ class NodeClient:
     _lock: threading.Lock = field(default_factory=threading.Lock)
     """Held whenever the core is called, since the listener calls it from its own thread."""
     _listener: Listener | None = None
+    _node: str = ""
+    _stays_at_node: bool = False
 
     def open(self, node: str, session: int) -> None:
         """Prepare to talk to `node`; the first operation makes the connection."""
+        self._node = node
         self.core.open(node, session)
+
+    def follow_directions(self, directions: Directions) -> None:
+        self._stays_at_node = Directions.STAY in directions
+        if Directions.RECONNECT in directions:
+            self._disconnect()
 
     def listen(self, sink: Sink) -> None:
         """Pass pushed messages to `sink`, if the core listens at all."""
@@ -83,6 +92,9 @@ class NodeClient:
     def close(self) -> None:
         if self._listener is not None:
             self._listener.close()
+        self._disconnect()
+
+    def _disconnect(self) -> None:
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()
@@ -95,6 +107,8 @@ class NodeClient:
             deadline_s = min(deadline_s, time.monotonic() + request.within_s)
 
         node = request.node
+        if self._stays_at_node and node != self._node:
+            return Unreachable(f"this client stays at {self._node}")
         connection = self._connections.get(node)
         if connection is None:
             try:

@@ -421,7 +421,7 @@ def redirected():
     events = Mock(on_completion=Mock(return_value=None))
     thread = ClientThread(0, "n1", Client, 60, events, texts=None)
     for key in (2, 3):
-        thread.enqueue((key, "read", key, None, None, time.monotonic_ns() + 10**11, 0))
+        thread.enqueue((key, "read", key, None, None, time.monotonic_ns() + 10**11, 0, 0))
     thread.enqueue(None)
     thread.start()
     thread.join()

@@ -57,7 +57,7 @@ def test_its_connection_is_closed_and_the_run_warns():
 
     events = Mock(on_completion=Mock(return_value=None))
     thread = ClientThread(0, "n1", Client, 60, events, texts=None)
-    thread.enqueue((0, "read", 1, None, None, time.monotonic_ns() + 10**11, 0))
+    thread.enqueue((0, "read", 1, None, None, time.monotonic_ns() + 10**11, 0, 0))
     thread.enqueue(None)
     thread.start()
     thread.join()

@@ -65,7 +65,7 @@ def test_the_next_process_gets_the_connection_only_after_a_timeout(kind, write, 
     threads = ClientThreads(lambda: kind(closed), 1, 60, events, None)
 
     def perform(process, f, argument, timeout_s):
-        threads.enqueue(process, "n1", (process, f, 0, argument, None, NEVER_NS, timeout_s))
+        threads.enqueue(process, "n1", (process, f, 0, argument, None, NEVER_NS, timeout_s, 0))
         threads.start_new_threads()
         return records.get(timeout=20)
 

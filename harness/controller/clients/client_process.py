@@ -34,10 +34,10 @@ from splitbrain.values.translation import Translation
 
 RECEIVE_BYTES = 64 * 1024
 
-TASK = struct.Struct("<QQdI")
+TASK = struct.Struct("<QQdBI")
 """The header that the parent sends before each Invoke record. It holds the index in the journal,
 the process number in the history (not a pid), a timeout that overrides the usual one (0 for none),
-and the length of the record in bytes."""
+a test's `Directions`, and the length of the record in bytes."""
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,17 +114,17 @@ def split_messages(data: bytes) -> tuple[list[tuple[ProcessMessage, bytes]], byt
     return messages, data[offset:]
 
 
-def split_tasks(data: bytes) -> tuple[list[tuple[int, int, float, bytes]], bytes]:
+def split_tasks(data: bytes) -> tuple[list[tuple[int, int, float, int, bytes]], bytes]:
     """Return header and Invoke record of each operation, and any incomplete bytes."""
     tasks = []
     offset = 0
     while offset + TASK.size <= len(data):
-        index, process, timeout_override_s, length = TASK.unpack_from(data, offset)
+        index, process, timeout_override_s, directions, length = TASK.unpack_from(data, offset)
         frame_start = offset + TASK.size
         if frame_start + length > len(data):
             break
         offset = frame_start + length
-        tasks.append((index, process, timeout_override_s, data[frame_start:offset]))
+        tasks.append((index, process, timeout_override_s, directions, data[frame_start:offset]))
     return tasks, data[offset:]
 
 
@@ -140,7 +140,7 @@ def serve_clients(connection: socket, factory: ClientFactory, assignment: Assign
     limit_ns = int(assignment.limit_s * 1e9)
 
     with suppress(ConnectionError):
-        for index, process, timeout_override_s, frame in _receive_tasks(connection):
+        for index, process, timeout_override_s, directions, frame in _receive_tasks(connection):
             invoke = _decode_invoke(frame[FRAME.size :])
             assert invoke.node is not None
             deadline_ns = invoke.time_ns + limit_ns
@@ -152,6 +152,7 @@ def serve_clients(connection: socket, factory: ClientFactory, assignment: Assign
                 invoke.sizes,
                 deadline_ns,
                 timeout_override_s,
+                directions,
             )
 
             clients.enqueue(process, invoke.node, task)
@@ -164,7 +165,7 @@ def serve_clients(connection: socket, factory: ClientFactory, assignment: Assign
     clients.close()
 
 
-def _receive_tasks(connection: socket) -> Iterator[tuple[int, int, float, bytes]]:
+def _receive_tasks(connection: socket) -> Iterator[tuple[int, int, float, int, bytes]]:
     data = b""
     while chunk := connection.recv(RECEIVE_BYTES):
         tasks, data = split_tasks(data + chunk)

@@ -82,14 +82,16 @@ class ClientProcess:
         """Return the descriptor, readable once a message has come or the process has ended."""
         return self._connection.fileno()
 
-    def enqueue(self, index: int, process: int, timeout_override_s: float, frame: bytes) -> None:
+    def enqueue(
+        self, index: int, process: int, timeout_override_s: float, directions: int, frame: bytes
+    ) -> None:
         """Queue an operation for the next `send`.
 
         index: the position of the operation's Invoke record in the journal.
         process: the process number in the history, not an operating-system process.
         frame: the encoded Invoke record.
         """
-        self._tasks += TASK.pack(index, process, timeout_override_s, len(frame)), frame
+        self._tasks += TASK.pack(index, process, timeout_override_s, directions, len(frame)), frame
 
     def send(self) -> None:
         """Send the queued operations; kill a process that accepts none within `SEND_LIMIT_S`."""

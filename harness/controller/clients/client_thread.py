@@ -26,7 +26,18 @@ from splitbrain.controller.clients.completion import (
     encode_push,
 )
 from splitbrain.controller.clients.wake_up import WakeUp
-from splitbrain.core.client import Client, ClientFactory, Fail, Info, Ok, Reply, Sink, Streaming
+from splitbrain.core.client import (
+    Client,
+    ClientFactory,
+    Directable,
+    Directions,
+    Fail,
+    Info,
+    Ok,
+    Reply,
+    Sink,
+    Streaming,
+)
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe, encode
 from splitbrain.core.redirects import FORMS_LIMIT, error_form, redirect_note
@@ -40,10 +51,10 @@ from splitbrain.values.translation import Translation, with_numbers
 
 CLOSE_LIMIT_S = 5.0
 
-Task = tuple[int, str, Value, Value, list[int] | None, int, float]
+Task = tuple[int, str, Value, Value, list[int] | None, int, float, int]
 """An operation for a client thread. It is a plain tuple for speed, and holds: the index of its
 Invoke record, its function, key and argument, the sizes of the texts that replace its values, the
-time when it is given up, and a timeout that overrides the usual one, or 0."""
+time when it is given up, a timeout that overrides the usual one or 0, and a test's `Directions`."""
 
 Alarm = tuple[float, Callable[[], None]]
 """A delay in seconds, and a function that the client's thread calls after it if it is still
@@ -117,13 +128,15 @@ class ClientThread(threading.Thread):
         timeout_s = self._timeout_s
 
         while (task := next_task()) is not None:
-            index, f, key, argument, sizes, deadline_ns, timeout_override_s = task
+            index, f, key, argument, sizes, deadline_ns, timeout_override_s, directions = task
             if self._translation is not None:
                 argument = self._translation.argument(f, key, argument, sizes)
             client = self._client or self._open(index, deadline_ns)
             if isinstance(client, Fail):
                 reply: Reply = client
             else:
+                if directions:
+                    _pass_directions(client, Directions(directions))
                 reply = call_client(client, f, key, argument, timeout_override_s or timeout_s)
 
             record, frame = encode_completion(
@@ -292,6 +305,12 @@ def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> 
             close_client(client)
         return Fail(f"cannot open: {describe_exception(error)}")
     return client
+
+
+def _pass_directions(client: Client, directions: Directions) -> None:
+    with suppress(BaseException):  # the operation will show what is wrong with the client
+        if isinstance(client, Directable):
+            client.follow_directions(directions)
 
 
 def call_client(client: Client, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:

@@ -38,7 +38,7 @@ from typing import Any, Final, cast
 
 from splitbrain.controller.clients.completion import make_unknown_record, one_line
 from splitbrain.controller.clients.key_tracker import KeyTracker, make_hashable
-from splitbrain.core.client import ABSENT_ERROR_PREFIX
+from splitbrain.core.client import ABSENT_ERROR_PREFIX, Directions
 from splitbrain.core.errors import (
     ERRORS_AND_EXITS,
     ContractError,
@@ -79,6 +79,7 @@ class Request:
     """An operation that comes from a test, and not from the generator."""
 
     operation: Invocation
+    directions: Directions = Directions.NONE
     invoke_index: int | None = None
     completion: Complete | None = None
 
@@ -150,6 +151,11 @@ class Worker:
         self.awaits_fixed_moment = False
         self.alarm_ns: int | None = None
         self.has_left_phase = True
+
+    @property
+    def directions(self) -> int:
+        """The `Directions` for its current operation."""
+        return 0 if self.request is None else self.request.directions
 
     @property
     def pause_s(self) -> float:
@@ -323,6 +329,11 @@ class EventInterpreter(ABC):
             for worker in self._workers:
                 self._retire(worker)
 
+    def renew_client(self, worker: Worker) -> None:
+        """Let an idle reserved worker continue with a new client."""
+        with self._journal.lock:
+            self._retire(worker)
+
     def _retire(self, worker: Worker) -> None:
         """Let a worker continue as a new process, with a new client."""
         worker.process += self._concurrency
@@ -343,9 +354,11 @@ class EventInterpreter(ABC):
         """Whether operations can begin now."""
         return not self._is_cut
 
-    def send(self, worker: Worker, operation: Invocation) -> Request:
+    def send(
+        self, worker: Worker, operation: Invocation, directions: Directions = Directions.NONE
+    ) -> Request:
         """Begin an operation with an idle reserved worker, unless the phase has just ended."""
-        request = Request(operation)
+        request = Request(operation, directions)
         with self._journal.lock:
             if self._is_cut:
                 return request

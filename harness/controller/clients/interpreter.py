@@ -382,6 +382,7 @@ class Interpreter(RealTimeInterpreter):
             worker.sizes,
             worker.deadline_ns,
             timeout_override_s,
+            worker.directions,
         )
         self._clients.enqueue(worker.process, worker.node, task)
 

@@ -119,7 +119,7 @@ class MultiprocessInterpreter(RealTimeInterpreter):
         timeout_override_s = self._choose_timeout_s(index, worker)
         # `worker.process` is the process number in the history, not an operating-system process.
         self._process_by_worker[worker.number].enqueue(
-            index, worker.process, timeout_override_s, frame
+            index, worker.process, timeout_override_s, worker.directions, frame
         )
 
     def _receive(self, timeout_s: float) -> None:

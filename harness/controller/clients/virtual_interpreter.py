@@ -28,11 +28,13 @@ from splitbrain.core.client import (
     ClientCore,
     ClientCoreFactory,
     Conversation,
+    Directions,
     Fail,
     Info,
     ListeningCore,
     Observation,
     Response,
+    Unreachable,
 )
 from splitbrain.core.errors import ERRORS_AND_EXITS
 from splitbrain.core.generator import Generator
@@ -47,6 +49,9 @@ CHECK_NS = 250_000_000
 MAX_OVERDUE_REQUESTS = 100
 """How many more requests a client may send after the time limit of its operation. If it sends more,
 the operation is ended with an unknown outcome."""
+
+REFUSAL_NS = 1_000_000
+"""How long it takes to refuse a request that must not be sent. A client may try again at once."""
 
 FIXED_NS = 1_000_000_000
 """How soon after an event a worker asks the generator again, if it is waiting for a fixed time
@@ -238,6 +243,9 @@ class VirtualInterpreter(EventInterpreter):
                 self._finish_operation(
                     worker, Info("the client kept sending requests after its time limit")
                 )
+            elif worker.directions & Directions.STAY and request.node != worker.node:
+                refusal = Unreachable(f"this client stays at {worker.node}")
+                self._world.after(max(REFUSAL_NS, int(request.after_s * 1e9)), receive, refusal)
             else:
                 self._world.ask(f"p{worker.process}", request, worker.deadline_ns, receive)
         except StopIteration as ended:

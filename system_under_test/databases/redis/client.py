@@ -174,7 +174,7 @@ class RedisClient(DatabaseClient[RedisConnection]):
         return result
 
     def connect(self, timeout_s: float) -> RedisConnection:
-        address = primary_of(self.address, timeout_s / 2)
+        address = self.address if self.stays_at_node else primary_of(self.address, timeout_s / 2)
         self._primary = node_at(self.addresses, address) or address
         connection = RedisConnection(address, PORT, timeout_s / 2)
         if self._retries:
