@@ -84,6 +84,8 @@ class Send(msgspec.Struct, frozen=True, tag="send"):
     f: str
     key: Any = None
     argument: Any = None
+    stays: bool = False
+    """Whether only `node` may answer."""
 
 
 class AwaitReply(msgspec.Struct, frozen=True, tag="await-reply"):
@@ -137,6 +139,20 @@ class EndObjectives(msgspec.Struct, frozen=True, tag="end-objectives"):
     """The id of the `BeginObjectives`."""
 
 
+class TryCondition(msgspec.Struct, frozen=True, tag="try-condition"):
+    """Note that the test begins to try a condition of its own. The answer tells it the time."""
+
+    timeout_s: Seconds
+
+
+class Remark(msgspec.Struct, frozen=True, tag="remark"):
+    """Report what is probably a mistake in the test, as a warning of the run."""
+
+    text: str
+    spoils_test: bool = False
+    """Whether the mistake is certain, and the test's situation never happened."""
+
+
 class End(msgspec.Struct, frozen=True, tag="end"):
     """Leave the block. A script without this step was interrupted."""
 
@@ -163,6 +179,8 @@ ScriptStep = (
     | EndPause
     | BeginObjectives
     | EndObjectives
+    | TryCondition
+    | Remark
     | End
 )
 
@@ -288,6 +306,10 @@ class Transcript(msgspec.Struct, kw_only=True):
     duration_s: float = 0.0
     problem: str | None = None
     """Why the run did not test what the script describes. It cannot be valid then."""
+    missed_situations: list[str] = []
+    """What the test has set up, and then not tested. The checker `stats` reports these."""
+    warnings: list[str] = []
+    """What is probably a mistake in the test."""
 
     def to_value(self) -> Value:
         value: Value = msgspec.to_builtins(self)

@@ -16,6 +16,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OK_CODE, OPEN, History
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import ACQUIRE, BUILT_IN, CAS, DECREMENT, RELEASE
+from splitbrain.core.script import read_transcript
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.service.model import select_client_bugs
@@ -67,6 +68,8 @@ def settling_warning(evidence: Evidence) -> str | None:
 
 def _list_run_warnings(evidence: Evidence) -> Iterator[str]:
     yield from Facts(evidence.facts).plan_warnings
+    if (transcript := read_transcript(evidence.facts)) is not None:
+        yield from transcript.warnings
     history = evidence.history
     if history is not None:
         yield from _warn_of_false_results(history, evidence)

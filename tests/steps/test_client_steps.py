@@ -32,6 +32,7 @@ class Run:
             ),
             experiment=None,
             key_names=None,
+            follows_directions=lambda: True,
         )
 
     def is_waiting(self, step):

@@ -20,7 +20,9 @@ from splitbrain import (
 )
 from splitbrain.catalog.builtins import NEMESES
 from splitbrain.core.errors import HarnessError, NotHealedYetError
+from splitbrain.core.scenario import Heal, Inject
 from splitbrain.core.script import read_transcript
+from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 
 pytestmark = pytest.mark.thorough
 
@@ -184,7 +186,8 @@ def test_a_healing_that_another_fault_blocks_is_completed_later(start):
 
     with start() as cluster:
         with cluster.partition("n1"):
-            cluster.inject(Blocked, "n1", hours=1).heal()
+            with cluster.inject(Blocked, "n1", hours=1):
+                cluster.sleep(0.1)
             is_blocked = False
         cluster.sleep(1)
 
@@ -194,7 +197,7 @@ def test_a_healing_that_another_fault_blocks_is_completed_later(start):
 def test_a_fault_that_does_not_take_hold_raises(start):
     reason = "Failing-1 did not take hold: the lever is stuck"
     with pytest.raises(StepError, match=reason), start() as cluster:
-        cluster.inject(Failing)
+        cluster.inject(Failing, "one")
 
 
 def test_a_fault_without_a_proof_raises_unless_the_test_accepts_that(start):
@@ -306,3 +309,46 @@ def test_each_fault_is_a_method_with_its_parameters(kind):
     unpacked = typing.get_args(typing.get_type_hints(method).get("params"))
     names = set(unpacked[0].__annotations__) if unpacked else set()
     assert names == set(catalog.nemesis(kind).params)
+
+
+def test_a_client_that_stays_is_served_by_no_other_node(start):
+    with start(load=False) as cluster:
+        leader = cluster.leader()
+        follower = cluster.others(leader)[0]
+        assert cluster.client(leader, stay=True).write("k", 1)
+        assert f"stays at {follower}" in cluster.client(follower, stay=True).read("k").error
+        assert cluster.client(follower).read("k").served_by == leader
+
+
+@pytest.mark.parametrize("stays_off", [False, True])
+def test_a_node_is_back_within_a_power_cut_unless_it_stays_off(start, stays_off):
+    def is_up():
+        return "cannot connect" not in str(cluster.client("n1").read("k").error)
+
+    with start(rate=30) as cluster:
+        with cluster.power("n1", stay_off=stays_off):
+            cluster.sleep(1)
+            assert is_up() != stays_off
+        assert is_up()
+
+    result = cluster.result.result
+    as_kill = Candidate(frozenset({"power-1"}), only_kills=True)
+    steps = [call.step for call in excerpts_of(result.plan, result).plan_of(as_kill).script.calls]
+    assert steps[0] == Inject("power-1", "kill", ["n1"])
+    assert isinstance(steps[2], Heal) != stays_off
+
+
+def test_a_failed_healing_is_tried_again_at_once(start):
+    is_stuck = True
+
+    class Stuck(Ahead):
+        def heal(self, testbed, injection):
+            if is_stuck:
+                raise HarnessError("the lever is stuck")
+            super().heal(testbed, injection)
+
+    with start(rate=30) as cluster, cluster.inject(Stuck, "n1", hours=1) as fault:
+        cluster.sleep(0.1)
+        with pytest.raises(StepError, match="the lever is stuck"):
+            fault.heal()
+        is_stuck = False

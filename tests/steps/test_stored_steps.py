@@ -34,7 +34,8 @@ LINE = SourceLine("test_it.py", 1, "")
 
 
 def read_from_deposed_leader(cluster):
-    cluster.clock("all", offset_s=5).heal()
+    with cluster.clock("all", offset_s=5):
+        cluster.leader()
     old = cluster.leader()
     with cluster.partition(old):
         new = cluster.wait_for_leader(other_than=old)
@@ -53,12 +54,12 @@ def stale(tmp_path_factory):
 def test_the_story_and_the_page_show_the_lines_of_the_test(stale):
     first = read_from_deposed_leader.__code__.co_firstlineno
     story = " ".join(stale.explanation.split())
-    assert re.search(rf"was cut off from n. and n. \(test_stored_steps.py:{first + 3}\)", story)
-    assert f"with null, not 1 (test_stored_steps.py:{first + 6})" in story
+    assert re.search(rf"was cut off from n. and n. \(test_stored_steps.py:{first + 4}\)", story)
+    assert f"with null, not 1 (test_stored_steps.py:{first + 7})" in story
     assert "old = cluster.leader()" in stale.report
 
     (page,) = stale.result.path.glob("*.html")
-    assert f"test_stored_steps.py:{first + 5}" in page.read_text()
+    assert f"test_stored_steps.py:{first + 6}" in page.read_text()
     assert "# &lt;b&gt;" in page.read_text()
 
 

@@ -84,9 +84,15 @@ def test_a_thread_that_outlives_the_block_gets_an_error_and_the_run_its_verdict(
 
 
 def test_a_timeout_quotes_the_last_step_of_its_own_thread(start):
-    with start(rate=30) as cluster, writing(cluster):
-        with pytest.raises(WaitTimeoutError, match=r"gave False after 0.2 s$"):
-            cluster.wait_until(lambda: False, timeout_s=0.2)
+    times_out = pytest.raises(WaitTimeoutError, match=r"gave False after 0.2 s$")
+    with start(rate=30) as cluster, writing(cluster), times_out:
+        cluster.wait_until(lambda: False, timeout_s=0.2)
+
+
+def test_the_threads_of_another_run_do_not_slow_the_simulator_down(start):
+    with start(rate=30) as outer, start(rate=30):
+        outer.sleep(0.1)
+    assert {call.threads for call in outer.result.result.plan.script.calls} == {1}
 
 
 def is_load_running(cluster):

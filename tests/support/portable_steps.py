@@ -13,7 +13,8 @@ def test_leader_is_cut_off_and_paused(splitbrain):
             new = cluster.wait_for_leader(other_than=old)
             cluster.wait_until(lambda: cluster.client(new).write("k", 1))
             cluster.client(old).read("k")
-        cluster.pause(old).heal()
+        with cluster.pause(old):
+            cluster.sleep(0.1)
         assert cluster.wait_until(lambda: cluster.client(old).read("k")).result == 1
         assert "3." in cluster.run(old, ["{program}", "--version"]).stdout
 """

@@ -19,11 +19,13 @@ Methods that return `Waiting` yield whenever they have to wait, so that the sche
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from splitbrain.controller.clients.event_interpreter import EventInterpreter, Request, Worker
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.controller.script.client_directions import ClientDirections
 from splitbrain.controller.script.operation_checks import require_function, require_valid_operation
 from splitbrain.controller.script.setting import KeyNames
 from splitbrain.core.errors import UsageError
@@ -89,6 +91,8 @@ class ClientSteps:
     key_names: KeyNames | None
     """Renames the test's keys on a system with data of earlier runs; None if they are used as they
     are."""
+    follows_directions: Callable[[], bool]
+    """Returns whether the clients are `Directable`."""
     held_until_ns: list[int] = field(default_factory=list)
     """The end of each pause of the load that began while the system still had time to recover. The
     recovery bound is counted again from that end."""
@@ -107,6 +111,7 @@ class ClientSteps:
     _requests: dict[int, Request] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
+        self._directions = ClientDirections(self.pacer, self.workers, self.follows_directions)
         if self.workers.steering.is_paused:  # the test has started without load
             self._pauses.add(_FIRST_PAUSE)
             self._enclosing_pauses[_FIRST_PAUSE] = set()
@@ -126,7 +131,7 @@ class ClientSteps:
         operation = Invocation(step.f, step.key, step.argument)
         if self.key_names is not None:
             operation = self.key_names.rename_operation(operation)
-        request = self.workers.send(worker, operation)
+        request = self._directions.send(worker, operation, stays=step.stays)
         self._requests[step.id] = request
         return Answer(invoke_index=request.invoke_index)
 
@@ -152,7 +157,7 @@ class ClientSteps:
         text = _describe_completion(record, is_read=is_read)
         if record.outcome == "ok" and record.served_by is not None:
             text = f"{record.served_by}: {text}"
-        return Answer(text, value=completion)
+        return Answer(text, value={"completion": completion, "only_reads": is_read})
 
     def await_operations(self, step: AwaitOperations) -> Waiting[Answer]:
         self.require_load()
@@ -207,6 +212,10 @@ class ClientSteps:
                 self.held_until_ns.append(self.pacer.scheduler.now_ns())
         self.workers.steering.is_paused = False
         return Answer("the load went on")
+
+    def restart_recovery_bound(self) -> None:
+        """Give the system its time to recover from now on, since the test has only now let it."""
+        self.held_until_ns.append(self.pacer.scheduler.now_ns())
 
     def begin_objectives(self, step: BeginObjectives, line: SourceLine) -> Waiting[Answer]:
         if step.objectives.f is not None:

@@ -9,15 +9,18 @@ Methods that return `Waiting` yield whenever they have to wait, so that the sche
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from msgspec import structs
 
+from splitbrain.controller.clients.completion import one_line
 from splitbrain.controller.faults.fault_scheduler import ScheduledFault
 from splitbrain.controller.faults.pacer import FINISHED_STATES, Pacer, Waiting
 from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.core.cluster import Cluster
-from splitbrain.core.errors import UsageError
+from splitbrain.core.effects import Effect
+from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import NO_PROOF, Fault
 from splitbrain.core.journal import FaultState
@@ -27,6 +30,10 @@ from splitbrain.core.script import Answer, StepStatus
 
 BLOCKED_S = 2.0
 """How long a test waits for a healing that its other faults may be blocking."""
+RESTARTING = frozenset(
+    {Effect.ENDS_PROCESS, Effect.REBOOTS, Effect.UPGRADES, Effect.LOSES_ALL_DATA}
+)
+"""The effects of the faults after which daemons start again."""
 
 
 @dataclass(kw_only=True)
@@ -38,9 +45,13 @@ class FaultSteps:
     cluster: Cluster
     find_nemesis: Callable[[Fault, Testbed, Cluster], Nemesis]
     on_new_nemesis: Callable[[Nemesis], None]
+    on_repair: Callable[[], None]
+    """Is called when daemons that had failed to start are up after all."""
     new_nemeses: list[str] = field(default_factory=list)
     """The names of the nemeses that the test has used, and the plan does not have."""
     _entries: dict[str, ScheduledFault] = field(default_factory=dict)
+    _failed_starts: set[str] = field(default_factory=set)
+    """The ids of the faults whose last `heal` has reported a daemon that did not come up."""
 
     def prepare(self, step: Inject) -> Inject:
         """Add the nemesis that a step names to the scheduler, unless it is there already.
@@ -85,8 +96,11 @@ class FaultSteps:
         Another active fault may block the healing, and the test cannot heal that one while it waits
         here. So if other faults are active after `BLOCKED_S`, and this one is not just waiting for
         its daemons, the step succeeds, and the scheduler goes on trying in the background.
+
+        After a failure, the same step tries again, since the test may have repaired the cause.
         """
         entry = self._get_entry(step.fault)
+        self._retry_healing(entry)
         yield from self.player.take_step(Heal(step.fault, min(step.within_s, BLOCKED_S)))
 
         def is_blocked() -> bool:
@@ -98,22 +112,66 @@ class FaultSteps:
 
         yield from self.pacer.wait_until(is_decided, step.within_s - BLOCKED_S)
         if entry.state in FINISHED_STATES:  # it is healed, or it never took hold
-            daemons = self.pacer.scheduler.testbed.daemons
-            yield from self.pacer.wait_until(
-                lambda: not daemons.is_launching(entry.nodes), step.within_s
-            )
-            yield from self._await_blocked_healings(step.within_s)
-            return Answer(f"{step.fault} was healed")
+            return (yield from self._await_daemons(step, entry))
         if entry.heal_error is not None:
             return Answer(f"{step.fault} was not healed: {entry.heal_error}", StepStatus.FAILED)
         if step.within_s == 0 or is_blocked():  # the scheduler keeps trying
             return Answer(f"{step.fault} began to heal")
         return Answer(self._explain_slow_healing(step, entry), StepStatus.TIMED_OUT)
 
+    def _retry_healing(self, entry: ScheduledFault) -> None:
+        """Repeat at once what has failed in an earlier attempt, if there was one."""
+        has_failed = entry.state == FaultState.HEALING and entry.heal_error is not None
+        if has_failed and not entry.is_heal_broken:
+            entry.heal_error = None
+            entry.heal_at_s = self.pacer.now_s()
+        elif entry.fault.id in self._failed_starts:
+            for node in entry.nodes:
+                self.pacer.scheduler.testbed.daemons.retry_start(node)
+
+    def _await_daemons(self, step: Heal, entry: ScheduledFault) -> Waiting[Answer]:
+        """Finish the healing of a fault that is over, and say whether its daemons came up."""
+        daemons = self.pacer.scheduler.testbed.daemons
+        is_retry = step.fault in self._failed_starts
+
+        def is_start_decided() -> bool:
+            is_starting = is_retry and daemons.starting(entry.nodes) is not None
+            return not is_starting and not daemons.is_launching(entry.nodes)
+
+        is_decided = yield from self.pacer.wait_until(is_start_decided, step.within_s)
+        yield from self._await_blocked_healings(step.within_s)
+        has_restarted = entry.recorder is not None and entry.recorder.effects() & RESTARTING
+        if step.within_s == 0 or not has_restarted:
+            return Answer(f"{step.fault} was healed")
+
+        reasons = [*filter(None, map(daemons.why_not_started, entry.nodes))]
+        if is_retry and not is_decided:
+            reasons.append(self._describe_unready_daemons(entry))
+        if reasons:
+            self._failed_starts.add(step.fault)
+            text = f"a daemon did not come up after {step.fault}: {one_line('; '.join(reasons))}"
+            return Answer(text, StepStatus.TIMED_OUT)
+        if is_retry:
+            self._failed_starts.discard(step.fault)
+            self.on_repair()
+        return Answer(f"{step.fault} was healed")
+
+    def _describe_unready_daemons(self, entry: ScheduledFault) -> str:
+        """Return that a fault's daemons are still starting, with the last lines of each."""
+        testbed = self.pacer.scheduler.testbed
+        text = f"the daemons of {', '.join(entry.nodes)} were not ready"
+        for node in entry.nodes:
+            with suppress(HarnessError):
+                names = testbed.daemons.running(node) if testbed.daemons.starting([node]) else ()
+                for name in names:
+                    if lines := testbed.daemons.last_lines(node, name):
+                        text += f"; {name} on {node} said: {lines}"
+        return text
+
     def _explain_slow_healing(self, step: Heal, entry: ScheduledFault) -> str:
         text = f"{step.fault} was not healed within {step.within_s * self.pacer.pace:g} s"
         if entry.awaits_daemons:
-            text += f": the daemons of {', '.join(entry.nodes)} were not ready"
+            text += f": {self._describe_unready_daemons(entry)}"
         if self.pacer.scheduler.describe_active_faults():
             text += "; if they need nodes that other faults hold, use heal(wait=False)"
         return text

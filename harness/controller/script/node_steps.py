@@ -23,6 +23,7 @@ from splitbrain.core.script import (
     AwaitLog,
     AwaitSettled,
     RunCommand,
+    SourceLine,
     StepStatus,
     WatchLog,
 )
@@ -44,6 +45,7 @@ class NodeSteps:
     ask_leaders: Callable[[], Sequence[str]] | None
     """None if the system cannot tell who leads."""
     _watches: dict[int, tuple[WatchLog, Watch]] = field(default_factory=dict)
+    _unawaited_watches: dict[int, SourceLine] = field(default_factory=dict)
 
     def await_leader(self, step: AwaitLeader) -> Waiting[Answer]:
         if self.ask_leaders is None:
@@ -90,7 +92,7 @@ class NodeSteps:
                 return Answer(text, StepStatus.TIMED_OUT)
             yield from self.pacer.sleep(POLL_S)
 
-    def watch_log(self, step: WatchLog) -> Waiting[Answer]:
+    def watch_log(self, step: WatchLog, line: SourceLine) -> Waiting[Answer]:
         if not step.text.strip():
             raise UsageError("the text to look for is empty", advice="give a part of a log line")
         condition = Condition("log", step.text, step.node, step.count)
@@ -100,12 +102,20 @@ class NodeSteps:
         start = When(condition, within_s=0, after="now" if step.skips_old_lines else None)
         watch = yield from self._call(partial(self.pacer.scheduler.make_watch, start))
         self._watches[step.id] = (step, watch)
+        self._unawaited_watches[step.id] = line
         return Answer()
+
+    def describe_unawaited_watches(self) -> list[str]:
+        return [
+            f"{line}: nobody waited for this watch, so it checked nothing; call its wait()"
+            for line in dict.fromkeys(self._unawaited_watches.values())
+        ]
 
     def await_log(self, step: AwaitLog) -> Waiting[Answer]:
         if step.watch not in self._watches:
             raise UsageError(f"the log watch {step.watch} was never begun")
         watch_step, watch = self._watches[step.watch]
+        self._unawaited_watches.pop(step.watch, None)
 
         limit_s = step.timeout_s * self.pacer.pace
         deadline_s = self.pacer.now_s() + limit_s

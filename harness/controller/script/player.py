@@ -37,6 +37,7 @@ from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.controller.script.client_steps import ClientSteps
 from splitbrain.controller.script.dispatcher import POLL_S, Dispatcher, LeftBehindError
 from splitbrain.controller.script.fault_steps import FaultSteps
+from splitbrain.controller.script.idle_faults import IdleFaults
 from splitbrain.controller.script.node_steps import NodeSteps
 from splitbrain.core.errors import HarnessError, InterruptedRunError, StoreError, UsageError
 from splitbrain.core.fault import Fault
@@ -59,6 +60,7 @@ from splitbrain.core.script import (
     EndObjectives,
     EndPause,
     PauseLoad,
+    Remark,
     ResumeLoad,
     RunCommand,
     ScriptStep,
@@ -67,6 +69,7 @@ from splitbrain.core.script import (
     StepStatus,
     TakenStep,
     Transcript,
+    TryCondition,
     WatchLog,
 )
 from splitbrain.core.value import Value
@@ -93,6 +96,7 @@ class ScriptPlayer:
     workers: performs the operations of the clients. Its `steering` lets the test intervene.
     ask_leaders: returns the nodes that lead now; None if the system cannot be asked.
     on_new_nemesis: is told of each nemesis that the plan did not name.
+    follows_directions: returns whether the clients are `Directable`.
     """
 
     def __init__(
@@ -103,6 +107,7 @@ class ScriptPlayer:
         *,
         ask_leaders: Callable[[], Sequence[str]] | None,
         on_new_nemesis: Callable[[Nemesis], None],
+        follows_directions: Callable[[], bool],
     ) -> None:
         setting = experiment.script
         assert setting is not None
@@ -114,6 +119,7 @@ class ScriptPlayer:
         workers.steering.is_paused = not experiment.plan.script.starts_load
 
         self._transcript = Transcript()
+        self._idle_faults = IdleFaults(pacer)
         self._experiment = experiment
         self._script = experiment.plan.script
         self._source = setting.source
@@ -123,15 +129,20 @@ class ScriptPlayer:
         self._records: list[_Record] = []
         self._has_begun = False
         self._is_over = False
+        self._clients = ClientSteps(
+            pacer=pacer,
+            workers=workers,
+            experiment=experiment,
+            key_names=setting.key_names,
+            follows_directions=follows_directions,
+        )
         self._faults = FaultSteps(
             pacer=pacer,
             player=scenario_player,
             cluster=experiment.cluster,
             find_nemesis=setting.find_nemesis,
             on_new_nemesis=on_new_nemesis,
-        )
-        self._clients = ClientSteps(
-            pacer=pacer, workers=workers, experiment=experiment, key_names=setting.key_names
+            on_repair=self._clients.restart_recovery_bound,
         )
         self._nodes = NodeSteps(pacer=pacer, experiment=experiment, ask_leaders=ask_leaders)
 
@@ -209,7 +220,8 @@ class ScriptPlayer:
             self._require_nodes(call.step)
             if isinstance(call.step, Inject):
                 call = structs.replace(call, step=self._faults.prepare(call.step))
-            answer = yield from self._take(call.step, call.line)
+            with self._idle_faults.following(call):
+                answer = yield from self._take(call.step, call.line)
         except (StoreError, InterruptedRunError):
             raise
         except LeftBehindError:
@@ -243,7 +255,7 @@ class ScriptPlayer:
             case AwaitSettled():
                 return (yield from self._nodes.await_settled(step))
             case WatchLog():
-                return (yield from self._nodes.watch_log(step))
+                return (yield from self._nodes.watch_log(step, line))
             case AwaitLog():
                 return (yield from self._nodes.await_log(step))
             case RunCommand():
@@ -264,7 +276,18 @@ class ScriptPlayer:
                 return (yield from self._clients.begin_objectives(step, line))
             case EndObjectives():
                 return (yield from self._clients.end_objectives(step))
+            case TryCondition():
+                return Answer()
+            case Remark(text, spoils_test=True):
+                self._transcript.missed_situations.append(f"{line}: {text}")
+                return Answer()
+            case Remark(text):
+                self._transcript.warnings.append(f"{line}: {text}")
+                return Answer()
             case End():
+                if step.error is None:  # otherwise the test had no chance to go on
+                    self._transcript.warnings += self._nodes.describe_unawaited_watches()
+                    self._transcript.missed_situations += self._idle_faults.findings
                 return Answer() if step.error is None else Answer(step.error, StepStatus.FAILED)
             case _:
                 assert_never(step)

@@ -6,16 +6,19 @@ them during the load, and records them as a script, with which the run can be re
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 
 from splitbrain.controller.evidence.thread_watch import ThreadWatch
 from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.controller.phases.run_state import RunState
 from splitbrain.controller.script.player import ScriptPlayer
+from splitbrain.core.client import Directable
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value
+from splitbrain.plugins.calls import call_plugin
 
 
 def make_script_player(
@@ -43,7 +46,20 @@ def make_script_player(
         run.workers,
         ask_leaders=ask_leaders,
         on_new_nemesis=watch_threads,
+        follows_directions=cache(partial(_has_directable_clients, run)),
     )
+
+
+def _has_directable_clients(run: RunState) -> bool:
+    """Return whether the run's clients follow directions. The simulator does that for its own."""
+    if run.cluster.cluster_kind.is_simulated:
+        return True
+    if run.experiment.workload_with_clients is not None:
+        return False
+    with suppress(Exception):  # the clients' threads report that
+        factory = run.system.client(run.experiment.vocabulary, run.cluster.topology)
+        return isinstance(call_plugin("creating a client", factory), Directable)
+    return False
 
 
 def finish_script(run: RunState, player: ScriptPlayer) -> dict[str, Value]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 import msgspec
 
@@ -13,6 +13,8 @@ from splitbrain.core.script import AwaitReply, Send
 from splitbrain.core.value import require_value
 from splitbrain.generators.processes import Completion
 from splitbrain.pytest_plugin.steps.connection import Connection
+from splitbrain.pytest_plugin.steps.handle import Handle
+from splitbrain.pytest_plugin.steps.outcomes import Ending, LiveCompletion
 
 __tracebackhide__ = True
 
@@ -20,27 +22,44 @@ R = TypeVar("R")
 """What an operation returns: a `Completion`, or in the background a `PendingOperation`."""
 
 
-@dataclass(frozen=True, slots=True)
-class PendingOperation:
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
+class PendingOperation(Handle):
     """An operation that was sent in the background. It is checked even if nobody waits for it."""
 
     _connection: Connection
-    _id: int
+    _step: Send
+    _noun = "an operation in the background"
+    _advice = "it has no outcome yet: call wait()"
 
-    def __bool__(self) -> bool:
-        raise UsageError("an operation in the background has no outcome yet", advice="call wait()")
+    def __repr__(self) -> str:
+        return f"<pending {self._step.f} at {self._step.node}>"
+
+    # This is hidden from type checkers, which would otherwise accept any attribute name.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> None:
+            raise AttributeError(f"{self._noun} has no .{name}; {self._advice}")
 
     def wait(self) -> Completion:
         """Wait until the operation has ended or timed out, and return its outcome."""
-        answer = self._connection.take(AwaitReply(self._id))
-        return msgspec.convert(answer.value, Completion)
+        step = self._step
+        value = self._connection.take(AwaitReply(step.id)).value
+        completion = msgspec.convert(value["completion"], Completion)
+        operation = f"the {step.f} at {step.node}"
+        if step.stays and completion.served_by not in (None, step.node):
+            message = f"{completion.served_by} answered {operation}: this client cannot stay"
+            raise UsageError(message, advice="let its `connect` obey `stays_at_node`")
+        return LiveCompletion(
+            Ending(completion, operation, value["only_reads"], self._connection.warn)
+        )
 
 
 class _Operations(ABC, Generic[R]):
     """The methods that a client has both in the foreground and in the background."""
 
-    def __init__(self, connection: Connection, node: str, session: int) -> None:
+    def __init__(self, connection: Connection, node: str, session: int, *, stays: bool) -> None:
         self._connection = connection
+        self._stays = stays
         self.node = node
         self.session = session
 
@@ -74,10 +93,12 @@ class BackgroundClient(_Operations[PendingOperation]):
         except ValueError as error:
             raise UsageError(f"the key and argument of {f} must be JSON: {error}") from None
 
-        operation_id = next(self._connection.ids)
+        step = Send(
+            next(self._connection.ids), self.node, self.session, f, key, argument, self._stays
+        )
         # `take` hands a step to the run, and waits until the run has carried it out.
-        self._connection.take(Send(operation_id, self.node, self.session, f, key, argument))
-        return PendingOperation(self._connection, operation_id)
+        self._connection.take(step)
+        return PendingOperation(self._connection, step)
 
 
 class LiveClient(_Operations[Completion]):
@@ -86,7 +107,7 @@ class LiveClient(_Operations[Completion]):
     @property
     def background(self) -> BackgroundClient:
         """This client with methods that return at once. It still sends one operation at a time."""
-        return BackgroundClient(self._connection, self.node, self.session)
+        return BackgroundClient(self._connection, self.node, self.session, stays=self._stays)
 
     def call(self, f: str, key: object = None, argument: object = None) -> Completion:
         return self.background.call(f, key, argument).wait()

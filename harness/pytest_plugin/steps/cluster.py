@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import reprlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from subprocess import CompletedProcess
 from typing import TYPE_CHECKING, TypeVar, Unpack
 
 import msgspec
 
-from splitbrain.core.errors import UsageError, WaitTimeoutError
+from splitbrain.core.errors import UsageError
 from splitbrain.core.objectives import ObjectiveArguments, Objectives, parse_objectives
 from splitbrain.core.scenario import AwaitQuorum, Sleep
 from splitbrain.core.script import (
@@ -25,11 +24,16 @@ from splitbrain.core.script import (
     PauseLoad,
     ResumeLoad,
     RunCommand,
+    ScriptStep,
     WatchLog,
 )
+from splitbrain.pytest_plugin.steps.aio import Async
 from splitbrain.pytest_plugin.steps.client import LiveClient
+from splitbrain.pytest_plugin.steps.conditions import await_condition
 from splitbrain.pytest_plugin.steps.connection import Connection
 from splitbrain.pytest_plugin.steps.faults import FaultCalls
+from splitbrain.pytest_plugin.steps.handle import Handle
+from splitbrain.pytest_plugin.steps.outcomes import CommandResult
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin import Checked
@@ -38,20 +42,18 @@ __tracebackhide__ = True
 
 T = TypeVar("T")
 
-RETRY_S = 0.1
-"""The pause between two calls of a test's own condition."""
 COMMAND_TIMEOUT_S = 30.0
-_SHORT_REPR = reprlib.Repr()
-_SHORT_REPR.maxother = 200
 
 
-@dataclass(frozen=True, slots=True)
-class LogWatch:
+@dataclass(frozen=True, slots=True, eq=False)
+class LogWatch(Handle):
     """Looks for a text in what the nodes log from its creation on."""
 
-    _connection: Connection
+    _connection: Connection = field(repr=False)
     _id: int
     _timeout_s: float
+    _noun = "a watch of the logs"
+    _advice = "call its wait()"
 
     def wait(self, *, timeout_s: float | None = None) -> str:
         """Wait for the line, and return the node that logged it. Raises: WaitTimeoutError."""
@@ -60,34 +62,39 @@ class LogWatch:
         return self._connection.take(AwaitLog(self._id, timeout_s)).nodes[0]
 
 
-@dataclass(frozen=True, slots=True)
-class PausedLoad:
-    """Undoes a pause of the load at the end of a `with` block."""
+@dataclass(slots=True, eq=False)
+class _Period(Handle):
+    """Something that has begun, and that the end of a `with` block ends."""
 
-    _connection: Connection
-    _id: int
+    _connection: Connection = field(repr=False)
+    _ending_step: ScriptStep
+    _has_ended: bool = False
 
     def __enter__(self) -> None:
-        pass
+        if self._has_ended:
+            self._connection.warn(f"{self._noun} ended before this block; begin it anew")
 
     def __exit__(self, *_error: object) -> None:
         if self._connection.is_usable:
-            self._connection.take(EndPause(self._id))
+            self._has_ended = True
+            self._connection.take(self._ending_step)
 
 
-@dataclass(frozen=True, slots=True)
-class RequiredObjectives:
+class PausedLoad(_Period):
+    """Undoes a pause of the load at the end of a `with` block. It is true until then."""
+
+    _noun = "a pause of the load"
+    _advice = "use it in a `with` statement"
+
+    def __bool__(self) -> bool:
+        return not self._has_ended
+
+
+class RequiredObjectives(_Period):
     """Ends objectives at the end of a `with` block."""
 
-    _connection: Connection
-    _id: int
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, *_error: object) -> None:
-        if self._connection.is_usable:
-            self._connection.take(EndObjectives(self._id))
+    _noun = "the result of require()"
+    _advice = "use it in a `with` statement: objectives are judged when the run ends"
 
 
 class LiveCluster(FaultCalls):
@@ -118,6 +125,11 @@ class LiveCluster(FaultCalls):
         return self._description.pace
 
     @property
+    def aio(self) -> Async:
+        """This cluster for asyncio: its steps, and those of what they return, are awaited."""
+        return Async(self, self._connection)
+
+    @property
     def result(self) -> Checked:
         """The verdicts and the history, once the block is left; as from `splitbrain.run`."""
         if self._result is None:
@@ -137,17 +149,20 @@ class LiveCluster(FaultCalls):
         self._require_nodes(nodes)
         return tuple(node for node in self.nodes if node not in nodes)
 
-    def client(self, node: str | None = None, session: int = 0) -> LiveClient:
+    def client(
+        self, node: str | None = None, session: int = 0, *, stay: bool = False
+    ) -> LiveClient:
         """Return a client at a node, by default at the first one that serves clients.
 
         session: each node has four clients, from 0 to 3, with a connection each.
+        stay: only this node may answer, so the client follows no redirect.
         """
         if session not in range(SESSIONS_PER_NODE):
             raise UsageError(f"session must be from 0 to {SESSIONS_PER_NODE - 1}, not {session!r}")
         if node is None:
             node = self._description.client_nodes[0]
         self._require_nodes([node])
-        return LiveClient(self._connection, node, session)
+        return LiveClient(self._connection, node, session, stays=stay)
 
     def run(
         self,
@@ -159,11 +174,12 @@ class LiveCluster(FaultCalls):
     ) -> CompletedProcess[str]:
         """Run a command on a node: a line for its shell, or a list of words.
 
+        The result is true if the command succeeded.
         Raises: StepError if it times out, or fails and `check` is set.
         """
         argv = ("sh", "-c", command) if isinstance(command, str) else tuple(command)
         answer = self._connection.take(RunCommand(node, argv, timeout_s, check))
-        return CompletedProcess(command, **answer.value)
+        return CommandResult(command, **answer.value)
 
     def pause_load(self) -> PausedLoad:
         """Pause the workload until `resume_load`, or the end of a `with` block.
@@ -173,7 +189,7 @@ class LiveCluster(FaultCalls):
         """
         step = PauseLoad(next(self._connection.ids))
         self._connection.take(step)
-        return PausedLoad(self._connection, step.id)
+        return PausedLoad(self._connection, EndPause(step.id))
 
     def resume_load(self) -> None:
         """Let the workload go on, or begin if the test started with `load=False`."""
@@ -192,7 +208,7 @@ class LiveCluster(FaultCalls):
         values = {} if objectives is None else msgspec.structs.asdict(objectives)
         step = BeginObjectives(next(self._connection.ids), parse_objectives({**values, **limits}))
         self._connection.take(step)
-        return RequiredObjectives(self._connection, step.id)
+        return RequiredObjectives(self._connection, EndObjectives(step.id))
 
     def wait_for_leader(
         self, *, other_than: str | Sequence[str] = (), timeout_s: float | None = None
@@ -243,27 +259,13 @@ class LiveCluster(FaultCalls):
         return self._watch(WatchLog(next(self._connection.ids), text, node, count))
 
     def wait_until(self, condition: Callable[[], T | None], *, timeout_s: float | None = None) -> T:
-        """Call a function until it returns something true, and return that."""
-        timeout_s = self._choose_timeout(timeout_s)
-        self.sleep(0)  # an empty step, which refreshes `_connection.now_s`
-        deadline_s = self._connection.now_s + timeout_s
-        while True:
-            # Each step stores its outcome in `last_text`. Clear it, so that the error below quotes
-            # only a step that the condition itself took.
-            self._connection.last_text = ""
-            value = condition()
-            if value:
-                return value
-            if self._connection.now_s >= deadline_s:
-                break
-            self.sleep(RETRY_S)
+        """Call a function until it returns something true, and return that.
 
-        message = (
-            f"the condition still gave {_SHORT_REPR.repr(value)} after {timeout_s * self.pace:g} s"
+        If it asks for the `result` of an operation that has failed, it is called again too.
+        """
+        return await_condition(
+            self._connection, condition, self._choose_timeout(timeout_s), self.pace
         )
-        if self._connection.last_text:
-            message += f"; its last step: {self._connection.last_text}"
-        raise WaitTimeoutError(message)
 
     def sleep(self, seconds: float) -> None:
         """Let time pass, also in the simulator. Use it for a lease, not to wait for the system."""

@@ -32,10 +32,12 @@ from splitbrain.core.script import (
     Call,
     ClusterDescription,
     End,
+    Remark,
     ScriptStep,
     SourceLine,
     StepStatus,
 )
+from splitbrain.pytest_plugin.steps.thread_count import ThreadCount
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
@@ -75,6 +77,8 @@ class Connection:
         """False outside of the block, and once a step was interrupted or the run has ended."""
         self.ids = itertools.count(1)
         """Numbers for the steps that later ones refer to."""
+        self.unawaited_lines: dict[int, SourceLine] = {}
+        """By an id, the lines of the async steps that were created, but not awaited so far."""
         self._channel: Channel | None = None
         self._reader: threading.Thread | None = None
         self._lock = threading.Lock()
@@ -82,8 +86,8 @@ class Connection:
         self._answers: dict[int, Future[Answer]] = {}
         """By the id of their call, the answers that have not come yet."""
         self._last_step = threading.local()
-        self._bystanders: set[threading.Thread] = set()
-        """The threads that are older than the block, and have taken no step."""
+        self._warnings: set[tuple[SourceLine, str]] = set()
+        self._threads = ThreadCount()
 
         self._listener = socket.socket(socket.AF_UNIX)
         try:
@@ -120,7 +124,6 @@ class Connection:
 
         self._reader = threading.Thread(target=self._read_answers, name="answers", daemon=True)
         self._reader.start()
-        self._bystanders = set(threading.enumerate()) - {threading.current_thread()}
         self.is_usable = True
         return msgspec.json.decode(message, type=ClusterDescription)
 
@@ -138,11 +141,22 @@ class Connection:
             raise _ERRORS[answer.status](answer.text)
         return answer
 
+    def warn(self, text: str) -> None:
+        """Give the run a warning about the test's current line, unless it has it already."""
+        warning = (find_calling_line(), text)
+        if self.is_usable and warning not in self._warnings:
+            self._warnings.add(warning)
+            self.take(Remark(text))
+
     def end(self, error: str | None, line: SourceLine) -> None:
         """Tell the run that the test has left the block.
 
         If an exception ended the block, `error` describes it, and `line` is where it was raised.
         """
+        if error is None:
+            for unawaited in dict.fromkeys(self.unawaited_lines.copy().values()):
+                text = "this step was never taken; write `await` before it"
+                self._ask(Remark(text, spoils_test=True), unawaited)
         self._ask(End(error), line)
 
     def close(self) -> None:
@@ -176,10 +190,8 @@ class Connection:
             if isinstance(step, End):
                 self.is_usable = False
 
-            self._bystanders.discard(threading.current_thread())
-            threads = len(set(threading.enumerate()) - self._bystanders)
             self._call_count += 1
-            call = Call(step, line, id=self._call_count, threads=threads)
+            call = Call(step, line, id=self._call_count, threads=self._threads.count())
             answer = self._answers[call.id] = Future()
             assert self._channel is not None
             try:

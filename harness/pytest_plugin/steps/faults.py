@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import warnings
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -19,7 +20,8 @@ from splitbrain.core.scenario import AwaitFault, Heal, Inject
 from splitbrain.core.script import ClusterDescription
 from splitbrain.core.value import Value
 from splitbrain.pytest_plugin.steps import fault_parameters as parameters
-from splitbrain.pytest_plugin.steps.connection import Connection
+from splitbrain.pytest_plugin.steps.connection import Connection, find_calling_line
+from splitbrain.pytest_plugin.steps.handle import Handle
 
 __tracebackhide__ = True
 
@@ -33,7 +35,7 @@ LEAST_HEAL_TIMEOUT_S = 30.0
 
 
 @dataclass(slots=True, eq=False)
-class ActiveFault:
+class ActiveFault(Handle):
     """A fault that has taken hold. It lasts until `heal`, or the end of its `with` block."""
 
     id: str
@@ -44,20 +46,29 @@ class ActiveFault:
     _connection: Connection = field(repr=False)
     _timeout_s: float = field(repr=False)
     _is_healed: bool = field(default=False, repr=False)
+    _noun = "a fault"
+    _advice = "use its .nodes, or .proof"
+
+    def __bool__(self) -> bool:
+        """Return True, since a fault that does not take hold raises."""
+        return True
 
     def heal(self, *, wait: bool = True, timeout_s: float | None = None) -> None:
         """Undo the fault, and wait until the daemons that it stopped are ready again.
 
         wait: False returns while they are still starting. Call it again to wait after all.
-        Raises: StepError if healing fails, WaitTimeoutError if it takes too long.
+        Raises: StepError if healing fails, WaitTimeoutError if a daemon does not come up. Call it
+        again after a repair.
         """
         if timeout_s is None:
             timeout_s = self._timeout_s
-        self._is_healed = True
         # `take` has the run carry out a step. A timeout of 0 means not to wait for the healing.
         self._connection.take(Heal(self.id, timeout_s if wait else 0.0))
+        self._is_healed = True
 
     def __enter__(self) -> Self:
+        if self._is_healed:
+            self._connection.warn("this fault was over before its block began")
         return self
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
@@ -248,6 +259,8 @@ class FaultCalls:
             fault_id = f"{short_name}-{self._fault_counts[short_name]}"
 
         self._connection.take(Inject(fault_id, nemesis, self._make_target(nodes), params))
+        if not nodes and not (nemesis == "partition" and params.keys() & {"shape", "grudge"}):
+            self._warn_of_missing_target(short_name)
         answer = self._connection.take(AwaitFault(fault_id, timeout_s))
         heal_timeout_s = max(LEAST_HEAL_TIMEOUT_S, self._description.recovery_bound_s)
         fault = ActiveFault(fault_id, answer.nodes, answer.value, self._connection, heal_timeout_s)
@@ -258,6 +271,17 @@ class FaultCalls:
             advice = "to go on without a proof, use inject(..., require_proof=False)"
             raise StepError(f"{fault_id} was not proved ({reason})", advice=advice)
         return fault
+
+    def _warn_of_missing_target(self, name: str) -> None:
+        """Warn of a call without nodes, which is also what `kill(*nodes)` is for an empty list."""
+        text = (
+            f"{name} got no nodes, and so chose its own; "
+            'if no list is empty by mistake, pass a target such as "one"'
+        )
+        self._connection.warn(text)
+        line = find_calling_line()
+        with suppress(UserWarning):  # `filterwarnings=error` must not fail a call that is allowed
+            warnings.warn_explicit(text, UserWarning, line.file, line.number)
 
     def _make_target(self, nodes: Sequence[str]) -> object:
         """Return a list of nodes, a name such as "leader", or None to let the nemesis choose."""
@@ -276,6 +300,10 @@ class FaultCalls:
         """
         node_names = self._description.nodes
         for node in nodes:
+            if isinstance(node, list | tuple | set) and not node:
+                raise UsageError("the list of nodes is empty", advice="pass at least one node")
+            if callable(node):
+                raise UsageError("a function is not a node", advice="call it, as in leader()")
             if isinstance(node, list | tuple | set):
                 advice = "write *nodes; the other side of a partition is peers=[...]"
                 raise UsageError("each node is an argument of its own", advice=advice)

@@ -1,0 +1,93 @@
+"""Calls a test's own condition for `wait_until`, and refuses one that could not be false."""
+
+from __future__ import annotations
+
+import inspect
+import reprlib
+from collections.abc import Callable, Coroutine
+from typing import TypeVar
+
+from splitbrain.core.errors import UsageError, WaitTimeoutError
+from splitbrain.core.scenario import Sleep
+from splitbrain.core.script import TryCondition
+from splitbrain.pytest_plugin.steps.connection import Connection
+from splitbrain.pytest_plugin.steps.outcomes import (
+    IS_RETRYING,
+    CommandResult,
+    LiveCompletion,
+    NoAnswerError,
+)
+
+__tracebackhide__ = True
+
+T = TypeVar("T")
+
+RETRY_S = 0.1
+"""The pause between two calls of a condition."""
+_SHORT_REPR = reprlib.Repr()
+_SHORT_REPR.maxother = 200
+
+
+def require_function(condition: object) -> None:
+    """Refuse a value in place of the function that computes it."""
+    if not callable(condition):
+        _discard(condition)
+        message = f"wait_until needs a function, not {_SHORT_REPR.repr(condition)}"
+        raise UsageError(message, advice="write wait_until(lambda: ...)")
+
+
+def await_condition(
+    connection: Connection, condition: Callable[[], T | None], timeout_s: float, pace: float
+) -> T:
+    """Call a condition until it returns something true, and return that."""
+    require_function(condition)
+    deadline_s = connection.take(TryCondition(timeout_s)).now_s + timeout_s
+    while True:
+        # Each step stores its outcome in `last_text`. Clear it, so that the error below quotes only
+        # a step that the condition itself took.
+        connection.last_text = ""
+        token = IS_RETRYING.set(True)
+        try:
+            value = condition()
+            _check_value(connection, value)
+            if value:
+                return value
+            seen = f"still gave {_SHORT_REPR.repr(value)}"
+        except NoAnswerError:
+            seen = "still got no answer to an operation"
+        finally:
+            IS_RETRYING.reset(token)
+
+        if connection.now_s >= deadline_s:
+            break
+        connection.take(Sleep(RETRY_S))
+
+    message = f"the condition {seen} after {timeout_s * pace:g} s"
+    if connection.last_text:
+        message += f"; its last step: {connection.last_text}"
+    raise WaitTimeoutError(message)
+
+
+def _check_value(connection: Connection, value: object) -> None:
+    """Refuse a value that is true only because the work that it stands for was not done."""
+    if inspect.isawaitable(value) or inspect.isasyncgen(value):
+        _discard(value)
+        advice = "write `await cluster.aio.wait_until(...)`"
+        raise UsageError("the condition is async, and nothing awaits it", advice=advice)
+    if inspect.isgenerator(value) or isinstance(value, map | filter):
+        message = "the condition returned a generator, which is always true"
+        raise UsageError(message, advice="pass it to all() or any()")
+    if inspect.isroutine(value):
+        message = f"the condition returned the function {value.__name__}, which is always true"
+        raise UsageError(message, advice="call it")
+
+    if isinstance(value, list | tuple):
+        outcomes = [item for item in value if isinstance(item, LiveCompletion | CommandResult)]
+        if not all(outcomes):
+            connection.warn("the condition was true, though a step in its list failed; use all()")
+
+
+def _discard(value: object) -> None:
+    """Keep Python from warning of a coroutine that was never awaited."""
+    if isinstance(value, Coroutine):
+        value.close()

@@ -1,0 +1,137 @@
+"""What a test gets for an operation or a command that is over."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from subprocess import CompletedProcess
+from typing import Any
+
+from splitbrain.core.errors import StepError, UsageError
+from splitbrain.core.operation import Outcome
+from splitbrain.generators.processes import Completion
+from splitbrain.pytest_plugin.steps.handle import Handle
+
+__tracebackhide__ = True
+
+IS_RETRYING: ContextVar[bool] = ContextVar("is_retrying", default=False)
+"""Whether `wait_until` is calling its condition, for which a failure only means "not yet"."""
+
+
+class NoAnswerError(StepError):
+    """A test has asked for a part of an answer that the system never gave."""
+
+
+@dataclass(slots=True)
+class Ending:
+    """How an operation of a test ended, and what the test knows of that."""
+
+    completion: Completion
+    operation: str
+    """The operation in words, such as "the read at n1"."""
+    only_reads: bool
+    warn: Callable[[str], None]
+    is_inspected: bool = False
+    """Whether the test has asked whether the operation succeeded."""
+
+
+class LiveCompletion(Handle, Completion):
+    """How an operation of a test ended. It is true if the operation certainly took effect.
+
+    Without an answer of the system, `result` and `served_by` raise StepError.
+    """
+
+    __slots__ = ("_ending",)
+    _ending: Ending
+    _noun = "the outcome of an operation"
+    _advice = "use its .result, or .is_ok"
+
+    def __init__(self, ending: Ending) -> None:
+        object.__setattr__(self, "_ending", ending)  # a `Completion` is frozen
+
+    def __repr__(self) -> str:
+        return repr(self._ending.completion)
+
+    def __reduce__(self) -> tuple[type[Completion], tuple[object, ...]]:
+        """Let a copy be a plain `Completion`, which needs no run."""
+        plain = self._ending.completion
+        return Completion, (
+            plain.outcome,
+            plain.result,
+            plain.applied,
+            plain.error,
+            plain.served_by,
+        )
+
+    @property
+    def outcome(self) -> Outcome:
+        """`is_ok` and `is_unknown` ask this too."""
+        self._ending.is_inspected = True
+        return self._ending.completion.outcome
+
+    @property
+    def error(self) -> str | None:
+        return self._ending.completion.error
+
+    @property
+    def result(self) -> Any:  # noqa: ANN401 - any JSON value
+        self._require_answer("result")
+        return self._ending.completion.result
+
+    @property
+    def served_by(self) -> str | None:
+        self._require_answer("served_by")
+        return self._ending.completion.served_by
+
+    @property
+    def applied(self) -> bool:
+        completion = self._ending.completion
+        if completion.is_unknown:
+            self._require_answer("applied")
+        return completion.is_ok and completion.applied
+
+    def __bool__(self) -> bool:
+        ending = self._ending
+        may_take_effect = ending.completion.is_unknown and not ending.only_reads
+        if may_take_effect and not ending.is_inspected and not IS_RETRYING.get():
+            ending.warn(
+                "an operation with an unknown outcome counted as false, but may take effect; "
+                "ask .is_ok or .is_unknown"
+            )
+        ending.is_inspected = True
+        return bool(ending.completion)
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the answers of two operations, whichever nodes gave them."""
+        if isinstance(other, LiveCompletion):
+            return self is other or (self.result, self.applied) == (other.result, other.applied)
+        if isinstance(other, Completion):
+            return self._ending.completion == other
+        raise UsageError(f"{self._noun} cannot be compared with {other!r:.40}", advice=self._advice)
+
+    def __hash__(self) -> int:
+        raise UsageError(f"{self._noun} cannot be looked up in a set", advice=self._advice)
+
+    def _require_answer(self, field: str) -> None:
+        """Raise if there was no answer. A test that knows this already only gets a warning."""
+        ending = self._ending
+        completion = ending.completion
+        if completion.is_ok:
+            return
+        if ending.is_inspected and not IS_RETRYING.get():
+            ending.warn(f".{field} of an operation without an answer says nothing about the system")
+            return
+        how = "its outcome is unknown" if completion.is_unknown else "it was refused"
+        message = f"{ending.operation} has no .{field}, since {how} ({completion.error})"
+        raise NoAnswerError(message, advice="ask .is_ok first, or retry it with wait_until")
+
+
+class CommandResult(Handle, CompletedProcess[str]):
+    """What a command printed, and its exit code. It is true if that is 0."""
+
+    _noun = "the result of a command"
+    _advice = "use its .stdout, or .returncode"
+
+    def __bool__(self) -> bool:
+        return self.returncode == 0

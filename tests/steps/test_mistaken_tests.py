@@ -1,0 +1,184 @@
+"""A test with an ordinary mistake fails or warns, with a message that names the mistake."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from contextlib import suppress
+
+import pytest
+
+from splitbrain import StepError, UsageError
+
+pytestmark = pytest.mark.thorough
+
+
+def read_while_all_are_down(cluster, client):
+    with cluster.kill("all"):
+        return client.read("k")
+
+
+def write_while_all_are_paused(cluster, client):
+    with cluster.pause("all"):
+        return client.write("k", 2)
+
+
+async def never():
+    return False
+
+
+def enter(manager):
+    with manager:
+        pass
+
+
+def sleep_in_real_time(cluster, client):
+    with cluster.partition(client.node):
+        time.sleep(0.01)
+
+
+async def forget_await(cluster):
+    cluster.aio.kill("n1")
+
+
+async def assert_without_await(cluster):
+    step = cluster.aio.client().write("k", 2)
+    try:
+        assert step
+    finally:
+        step.close()
+
+
+# Each is an assertion, and gets a cluster and a client at the leader. The key "k" has the value 1.
+RAISING = {
+    r"read at n. has no .result, since it was refused \(.*ask .is_ok": lambda cluster, client: (
+        read_while_all_are_down(cluster, client).result is None
+    ),
+    "has no .served_by": lambda cluster, client: (
+        read_while_all_are_down(cluster, client).served_by != "n1"
+    ),
+    "has no .applied, since its outcome is unknown": lambda cluster, client: (
+        write_while_all_are_paused(cluster, client).applied
+    ),
+    "has no .result": lambda cluster, client: (
+        client.read("k") != read_while_all_are_down(cluster, client)
+    ),
+    "cannot be compared with 1; use its .result": lambda _, client: client.read("k") != 1,
+    "cannot be compared with None": lambda _, client: client.read("k") != None,  # noqa: E711
+    "`in` cannot look into the outcome": lambda _, client: 7 not in client.read("k"),
+    "cannot be looked up in a set": lambda _, client: client.read("k") not in {1, 2},
+    "in the background is neither true nor false": lambda _, client: client.background.read("k"),
+    "in the background cannot be compared": lambda _, client: client.background.read("k") != 1,
+    "has no .result; it has no outcome yet": lambda _, client: client.background.read("k").result,
+    "a fault cannot be compared.*.nodes": lambda cluster, _: cluster.kill("n1") != "n2",
+    "a watch of the logs is neither.*wait": lambda cluster, _: cluster.watch_log("never"),
+    r"require\(\) is neither.*`with`": lambda cluster, _: cluster.require(p50_ms=10_000),
+    "the condition is async.*aio.wait_until": lambda cluster, _: cluster.wait_until(never),
+    "needs a function, not <Completion.*lambda": lambda cluster, client: cluster.wait_until(
+        client.read("k")
+    ),
+    "returned a generator.*all": lambda cluster, client: cluster.wait_until(
+        lambda: (client.read(key).result == 2 for key in "kl")
+    ),
+    "returned the function leader": lambda cluster, _: cluster.wait_until(lambda: cluster.leader),
+    "still got no answer.*refused": lambda cluster, client: (
+        cluster.kill("all")
+        and cluster.wait_until(lambda: client.read("k").result is None, timeout_s=0.3)
+    ),
+    "the list of nodes is empty": lambda cluster, _: cluster.kill([]),
+    "a function is not a node; call it": lambda cluster, _: cluster.kill(cluster.leader),
+    "not awaited is neither true": lambda cluster, _: asyncio.run(assert_without_await(cluster)),
+    "write `async with`": lambda cluster, _: enter(cluster.aio.kill("n1")),
+}
+SPOILING = {
+    r"no time passed under partition-1 \(test_mistaken_tests.py": lambda cluster, client: enter(
+        cluster.partition(client.node)
+    ),
+    r"partition-1.*call cluster.sleep\(\)": sleep_in_real_time,
+    "nothing was tried.*pause-1": lambda cluster, _: cluster.pause("n1").heal(),
+    "nothing was tried.*packets-1": lambda cluster, _: cluster.packets("n1", delay_ms=50),
+    "never taken; write `await`": lambda cluster, _: asyncio.run(forget_await(cluster)),
+}
+
+
+def write_first_value(cluster):
+    client = cluster.client(cluster.leader())
+    assert client.write("k", 1)
+    return client
+
+
+@pytest.mark.parametrize("message", RAISING)
+def test_a_mistaken_assertion_raises(start, message):
+    errors = (UsageError, StepError, AttributeError)
+    with pytest.raises(errors, match=message) as raised, start(load=False) as cluster:
+        assert RAISING[message](cluster, write_first_value(cluster))
+    assert "\n" not in str(raised.value)
+
+
+@pytest.mark.parametrize("message", SPOILING)
+def test_a_situation_that_never_happened_is_unknown(start, message):
+    with pytest.raises(AssertionError, match=r"^unknown"), start(load=False) as cluster:
+        SPOILING[message](cluster, write_first_value(cluster))
+    (rule,) = [rule for rule in cluster.result.result.rules if rule.rule == "too-little-load"]
+    assert re.search(message, rule.text)
+
+
+def test_what_may_be_meant_gets_one_warning_for_each_line(start):
+    with start(load=False) as cluster:
+        client = write_first_value(cluster)
+        cluster.watch_log("never")
+        assert not write_while_all_are_paused(cluster, client)
+        failed = read_while_all_are_down(cluster, client)
+        assert not failed.is_ok
+        for _ in range(2):
+            assert failed.result is None
+        cluster.wait_until(lambda: [failed])
+        with pytest.warns(UserWarning, match="kill got no nodes"):
+            down = cluster.kill(*cluster.others(*cluster.nodes))
+        down.heal()
+        enter(down)
+        pause = cluster.pause_load()
+        enter(pause)
+        enter(pause)
+
+    expected = (
+        "unknown outcome counted as false",
+        ".result of an operation without an answer",
+        "a step in its list failed",
+        "kill got no nodes",
+        "this fault was over before its block",
+        "a pause of the load ended before this block",
+        "nobody waited for this watch",
+    )
+    for text, warning in zip(expected, cluster.result.result.warnings, strict=True):
+        assert re.match(rf"test_mistaken_tests.py:\d+: .*{text}", warning)
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_call_without_nodes_works_where_warnings_are_errors(start):
+    with start(rate=30) as cluster:
+        cluster.kill().heal()
+
+
+def test_a_right_test_gets_no_warning(start):
+    with start(load=False) as cluster:
+        client = write_first_value(cluster)
+        assert client.read("k") == cluster.client(cluster.others(client.node)[0]).read("k")
+        assert not client.cas("k", 5, 6).applied
+        assert write_while_all_are_paused(cluster, client).is_unknown
+        refused = read_while_all_are_down(cluster, client)
+        assert not refused.applied
+        assert not refused
+
+        cluster.kill("all").heal(wait=False)
+        cluster.wait_until(lambda: client.read("k").result in (1, 2))
+        with cluster.partition(shape="one"):
+            cluster.sleep(0.01)
+        with cluster.partition("n1"):
+            cluster.kill("n2").heal()
+            client.read("k")
+        with suppress(StepError):
+            cluster.watch_log("never").wait(timeout_s=0)
+
+    assert not cluster.result.result.warnings
