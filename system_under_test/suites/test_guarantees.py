@@ -163,7 +163,7 @@ def test_raft_figure_7(start, values):
         write(cluster, cluster.leader(), "k", values)
         first, partition = strand_leader(cluster, cluster.partition)
         with partition:
-            assert not cluster.client(first).write("k", next(values))
+            assert not cluster.client(first).write("k", next(values)).is_ok
             second = cluster.wait_for_leader(other_than=first)
             write(cluster, second, "k", values)
 
@@ -196,7 +196,7 @@ def test_raft_figure_8(start, values):
         )
         clients = [cluster.client(leader, session).background for session in range(4)]
         writes = [client.write("k", next(values)) for client in clients * 3]
-        assert not any(pending.wait() for pending in writes)
+        assert not any(pending.wait().is_ok for pending in writes)
         cluster.kill(leader).heal()
 
         # (c) Only it can win the next term. The follower gets old entries before any new one.

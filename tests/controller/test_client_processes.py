@@ -261,7 +261,7 @@ class Peer:
             data = b""
         at = 0
         while at < len(data):
-            index, _, _, length = TASK.unpack_from(data, at)
+            index, _, _, _, length = TASK.unpack_from(data, at)
             frame = data[at + TASK.size : at + TASK.size + length]
             assert frame in self.journal.data, "it was sent before it was written"
             self.requests[index] = _decoded(frame)
