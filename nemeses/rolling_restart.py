@@ -13,6 +13,7 @@ threads. `testbed.later` schedules a call in the simulator, and is None on real 
 
 from __future__ import annotations
 
+import contextvars
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -25,7 +26,7 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.errors import HarnessError, StillInjectingError
+from splitbrain.core.errors import HarnessError, InterruptedRunError, StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.fault_slots import slots
@@ -35,6 +36,7 @@ from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, require_ready
 from splitbrain.nemeses.process import has_hit_daemon
+from splitbrain.plugins.calls import supervision
 from splitbrain.util.polling import tries
 
 T = TypeVar("T")
@@ -104,6 +106,7 @@ class RollingRestart(NodeFault[RollingParameters]):
         was_whole = yield from _call(testbed, partial(confirm_all_nodes_joined, testbed))
         proof: dict[str, Value] = {}
         for node in get_valid_nodes(testbed, resolved):
+            raise_if_interrupted()
             ended = yield from _call(testbed, partial(daemons.terminate, layer, [node]))
             proof[node] = ended.get(node, ended) if isinstance(ended, dict) else ended
             if not has_hit_daemon(ended):
@@ -113,6 +116,7 @@ class RollingRestart(NodeFault[RollingParameters]):
             # while the simulator has yet to start them at all (`is_launching`).
             daemons.heal(layer)
             while daemons.starting([node]) or daemons.is_launching([node]):
+                raise_if_interrupted()
                 yield
             if (reason := daemons.why_not_started(node)) is not None:
                 raise HarnessError(reason)
@@ -121,6 +125,12 @@ class RollingRestart(NodeFault[RollingParameters]):
                 yield from _call(testbed, partial(await_rejoin, testbed))
             yield from _wait(testbed, parameters.min_ready_s * testbed.pace)
         return proof
+
+
+def raise_if_interrupted() -> None:
+    """Give a fault up after Ctrl-C, since going through all nodes may take minutes."""
+    if supervision().is_interrupted():
+        raise InterruptedRunError("the run was interrupted")
 
 
 def confirm_all_nodes_joined(testbed: Testbed) -> bool:
@@ -143,6 +153,7 @@ def _ask_until_rejoined(testbed: Testbed, limit_s: float) -> bool:
     if testbed.all_rejoined is None:
         return False
     for _ in tries(limit_s * testbed.pace):
+        raise_if_interrupted()
         with suppress(Exception):  # the method may raise while a node does not answer
             if testbed.all_rejoined():
                 return True
@@ -159,7 +170,7 @@ def _call(testbed: Testbed, function: Callable[[], T]) -> Generator[None, None, 
         return function()
 
     with ThreadPoolExecutor(1, "nemesis") as thread:
-        call = thread.submit(function)
+        call = thread.submit(contextvars.copy_context().run, function)
         while not call.done():
             yield
     return call.result()
@@ -170,6 +181,7 @@ def _wait(testbed: Testbed, duration_s: float) -> Iterator[None]:
     if testbed.later is None:
         deadline_s = time.monotonic() + duration_s
         while time.monotonic() < deadline_s:
+            raise_if_interrupted()
             yield
     elif duration_s > 0:
         has_passed = threading.Event()

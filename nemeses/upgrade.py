@@ -14,6 +14,7 @@ may be for one role only. A `Move` is the pair of a node's old and new build.
 
 from __future__ import annotations
 
+import contextvars
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -45,7 +46,9 @@ from splitbrain.nemeses.rolling_restart import (
     RollingParameters,
     await_rejoin,
     confirm_all_nodes_joined,
+    raise_if_interrupted,
 )
+from splitbrain.util.polling import tries
 
 _POLL_S = 0.1
 
@@ -149,7 +152,7 @@ class Upgrade(NodeFault[UpgradeParameters]):
         Raises: StillInjectingError while the upgrade is in progress, so that other faults are
         healed meanwhile; HarnessError when daemons of the other build do not get ready.
         """
-        attempt = partial(self._inject, testbed, resolved)
+        attempt = partial(contextvars.copy_context().run, self._inject, testbed, resolved)
         return self._attempts.start_or_poll(
             (resolved.fault.id, "inject"), attempt, _POLL_S, StillInjectingError
         )
@@ -178,6 +181,7 @@ class Upgrade(NodeFault[UpgradeParameters]):
         proof: dict[str, Value] = {}
         moves: list[Value] = []
         for node in get_valid_nodes(testbed, resolved):
+            raise_if_interrupted()
             move = Move(self._running.get(node, first_build), builds.complete(build))
             # `name_build(a, b)` describes what distinguishes `a` from `b`. If the node already runs
             # the new build, there is no such name, and no move is recorded.
@@ -195,7 +199,8 @@ class Upgrade(NodeFault[UpgradeParameters]):
                 moves.append({"node": node, "from": old_name, "to": new_name, "between_ns": times})
             if had_all_nodes:
                 await_rejoin(testbed)
-            time.sleep(min_ready_s * testbed.pace)
+            for _ in tries(min_ready_s * testbed.pace, _POLL_S):
+                raise_if_interrupted()
         return Injection(resolved=resolved, proof={**proof, "stays": True, "moves": moves})
 
     def _get_builds(self) -> Builds:
