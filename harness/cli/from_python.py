@@ -13,9 +13,11 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
+import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -37,15 +39,17 @@ from splitbrain.core.objectives import Objectives
 from splitbrain.core.script import Script
 from splitbrain.findings.by_name import resolve_run_argument
 from splitbrain.plugins.references import passing
-from splitbrain.runs.deadline import interrupting_runs_when
+from splitbrain.runs.deadline import interrupting_runs_when, is_interrupted
 from splitbrain.runs.replay import load_replay
 from splitbrain.store.run_archive import is_run_archive
-from splitbrain.util.signals import end_despite_threads, note_interruptions
+from splitbrain.util.interruptions import interrupt_at_hangup
+from splitbrain.util.signals import collected_interrupts, end_despite_threads, note_interruptions
 from splitbrain.verdicts.check import show_path
 
 _PLUGIN_OPTIONS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")
 _HEALING_S = 60
-"""How long the separate program may take to end after Ctrl-C."""
+"""How long the separate program may take to end after Ctrl-C. The third one kills it."""
+_POLL_S = 0.1
 
 
 def run_with(
@@ -209,7 +213,11 @@ def invoke(
 
 
 def call_main(module: str, file: Path, words: Sequence[str]) -> None:
-    """Run the `main` of a module as a separate program, which must write its answer to a file."""
+    """Run the `main` of a module as a separate program, which must write its answer to a file.
+
+    If this process is interrupted or dies, the program stops as after Ctrl-C, and still answers.
+    """
+    child_end, own_end = os.pipe()
     # The child enters the private network before it imports `module`. With `for_good=False` it can
     # still return to the machine's network, if the command needs that.
     lines = (
@@ -217,21 +225,38 @@ def call_main(module: str, file: Path, words: Sequence[str]) -> None:
         f"from {is_program_private.__module__} import enter_program_network",
         "enter_program_network(for_good=False)",
         f"from {module} import main",
+        f"from {interrupt_at_hangup.__module__} import interrupt_at_hangup",
+        f"interrupt_at_hangup({child_end})",
         "main()",
         f"from {end_despite_threads.__module__} import end_despite_threads",
         "end_despite_threads(0)",
     )
-    code = "\n".join(lines)
-    child = subprocess.Popen((sys.executable, "-c", code, str(file), *words))
-    try:
-        status = child.wait()
-    except BaseException:  # Ctrl-C: the child received it too; it heals and exits
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            child.wait(_HEALING_S)
-        child.kill()
-        raise
+    command = (sys.executable, "-c", "\n".join(lines), str(file), *words)
+    with collected_interrupts() as pressed, os.fdopen(own_end, "wb") as pipe:
+        try:
+            child = subprocess.Popen(command, pass_fds=[child_end])
+        finally:
+            os.close(child_end)
+        try:
+            _await_child(child, until=lambda: bool(pressed) or is_interrupted())
+        finally:
+            pipe.close()
+            deadline_s = time.monotonic() + _HEALING_S
+            _await_child(child, until=lambda: len(pressed) > 2 or time.monotonic() > deadline_s)
+            child.kill()
+            status = child.wait()
+
+    if pressed and not file.exists():
+        raise KeyboardInterrupt
     if not file.exists():
         raise HarnessError(f"the run ended with status {status}; see its standard error")
+
+
+def _await_child(child: subprocess.Popen[bytes], until: Callable[[], bool]) -> None:
+    """Wait until a process has ended, or a condition holds."""
+    while child.returncode is None and not until():
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            child.wait(_POLL_S)
 
 
 def _run_separately(

@@ -267,7 +267,9 @@ def _wait(
             control.stop("time is up")
         while handled_presses < len(pressed):
             handled_presses += 1
-            _handle_ctrl_c(control, say)
+            # The caller may have passed on the very Ctrl-C that has reached this process too.
+            if handled_presses > 1 or control.reason != SIGNAL_REASON:
+                _handle_ctrl_c(control, say)
 
 
 def _handle_ctrl_c(control: Control, say: Callable[[str], None]) -> None:

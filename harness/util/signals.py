@@ -17,6 +17,8 @@ LEAVING_S = 2.0
 
 # The signals that have raised KeyboardInterrupt so far.
 _noted: list[int] = []
+# The signals that `collected_interrupts` has kept from raising it.
+_collected: list[int] = []
 
 
 def note_interruptions() -> None:
@@ -57,6 +59,11 @@ def raise_noted() -> None:
         raise KeyboardInterrupt
 
 
+def count_interrupts() -> int:
+    """Return how many requests to end this process has noted or collected so far."""
+    return len(_noted) + len(_collected)
+
+
 def _interrupt(number: int, frame: FrameType | None) -> NoReturn:  # noqa: ARG001 - the signal's form
     _noted.append(number)
     raise KeyboardInterrupt
@@ -72,9 +79,13 @@ def collected_interrupts() -> Iterator[Sequence[int]]:
     if threading.current_thread() is not threading.main_thread():
         yield received
         return
+
+    def collect(number: int, _frame: FrameType | None) -> None:
+        received.append(number)
+        _collected.append(number)
+
     old_handlers = {
-        number: signal.signal(number, lambda number, _frame: received.append(number))
-        for number in (signal.SIGINT, *requests_to_end())
+        number: signal.signal(number, collect) for number in (signal.SIGINT, *requests_to_end())
     }
     try:
         yield received
