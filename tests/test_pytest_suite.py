@@ -17,7 +17,7 @@ from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.pytest_plugin import Runner
-from splitbrain.pytest_plugin.suite_collector import Recording
+from splitbrain.pytest_plugin.recording import Recording
 from splitbrain.report.suite import SuiteTest
 from splitbrain.store.seal import is_sealed
 from splitbrain.web.listing import Listing
@@ -86,8 +86,8 @@ def test_a_session_ends_with_one_report(tmp_path, options, store):
     assert "test_suite.py::test_partial\n" in warnings
     assert warnings.count("warning: second was missed: its condition did not hold") == 1
     assert re.findall(r"^([✓✗]) (\w+) +(no run|\w+)", table, re.MULTILINE) == [
-        ("✗", "test_steps", "VALID"),
-        ("✗", "test_typo", "no run"),
+        ("✗", "test_steps", "FAILED"),
+        ("✗", "test_typo", "FAILED"),
         ("✓", "test_partial", "VALID"),
     ]
     assert re.search(r"test_partial +VALID +linearizable.* stop +\d\.\d s +\d\n", table)
@@ -117,7 +117,7 @@ def test_a_session_without_runs_prints_and_loads_nothing(tmp_path):
 
 @pytest.mark.slow
 def test_a_series_and_a_hunt_bring_their_pages_and_runs(tmp_path):
-    recording = Recording(tmp_path / "report")
+    recording = Recording()
     runner = Runner("sim", tmp_path / "store", seed=1, recording=recording, test="t.py::test_it")
     runner.run(bug="stale-read", test_count=2, workers=1)
     runner.hunt(
@@ -139,7 +139,7 @@ def test_a_series_and_a_hunt_bring_their_pages_and_runs(tmp_path):
     assert hunt.status is Status.INVALID
 
     test = SuiteTest(id=runner.test, outcome="passed", entries=recording.entries)
-    index = write_suite_page(recording.index_store, "shop", [test])
+    index = write_suite_page(tmp_path / "report", "shop", [test])
     shutil.rmtree(runner.store)
 
     assert "Passed, although a run was not valid" in index.read_text()
@@ -153,7 +153,7 @@ def test_a_series_and_a_hunt_bring_their_pages_and_runs(tmp_path):
 
 @pytest.mark.thorough
 def test_the_runs_of_a_recheck_are_recorded_with_their_test(tmp_path):
-    recording = Recording(tmp_path)
+    recording = Recording()
     runner = Runner("sim", tmp_path, seed=1, recording=recording, test="t.py::test_it")
     plan = Plan(system="raft", workload="register", cluster="sim", time_limit_s=2, rate_hz=30)
 

@@ -20,7 +20,6 @@ import os
 import shutil
 from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -32,9 +31,11 @@ from splitbrain.pytest_plugin.cluster_option import (
     define_short_option,
     find_cluster_before_conftests,
 )
+from splitbrain.pytest_plugin.recording import RECORDING
 from splitbrain.pytest_plugin.results import MARGIN, USUAL_WIDTH, Checked, Hunted
 from splitbrain.pytest_plugin.runner import Runner
-from splitbrain.pytest_plugin.suite_collector import RECORDING, Recording, SuiteCollector
+from splitbrain.pytest_plugin.suite_collector import SuiteCollector
+from splitbrain.pytest_plugin.suite_store import find_chosen_store, retire_index
 
 if TYPE_CHECKING:
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
@@ -47,6 +48,7 @@ __all__ = [
     "pytest_after_initial_conftests",
     "pytest_configure",
     "pytest_load_initial_conftests",
+    "pytest_runtest_call",
     "pytest_runtest_makereport",
     "splitbrain",
 ]
@@ -55,6 +57,7 @@ _EMBEDDED = "embedded"
 _LEAST_WIDTH = 46
 _WIDTH = pytest.StashKey[int]()
 _STDERR = pytest.StashKey[int]()
+_RUNNER = pytest.StashKey[Runner]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -100,7 +103,7 @@ def pytest_configure(config: pytest.Config) -> None:
         _keep_stderr_for_watchdog(config)
 
     config.addinivalue_line("markers", "embedded: brings up hosts, for which it needs root")
-    config.pluginmanager.register(SuiteCollector())
+    config.pluginmanager.register(SuiteCollector(config))
 
 
 def _keep_stderr_for_watchdog(config: pytest.Config) -> None:
@@ -119,7 +122,10 @@ def _keep_stderr_for_watchdog(config: pytest.Config) -> None:
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
 ) -> None:
-    """Enter the private network, if requested, before any of the user's files is imported."""
+    """Enter the private network, if requested, before any of the user's files is imported.
+
+    Also retire the index of the last session, since importing those files may end this one.
+    """
     if cluster := find_cluster_before_conftests(early_config, parser, args):
         from splitbrain import catalog  # noqa: PLC0415 - keeps pytest quick
 
@@ -128,6 +134,7 @@ def pytest_load_initial_conftests(
         is_built_in = cluster in catalog.CLUSTERS
         if is_built_in and catalog.cluster_kind(cluster).network == "private":
             enter_as_root()
+    retire_index(early_config)
 
 
 @pytest.hookimpl(trylast=True, specname="pytest_load_initial_conftests")
@@ -136,6 +143,18 @@ def pytest_after_initial_conftests(
 ) -> None:
     """Define `--cluster`, unless one of the project's conftest.py files has defined it."""
     define_short_option(early_config, parser, args)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    """Report calls of `start` without `with`. A test fails for them if it has run nothing else."""
+    yield
+    runner = item.stash.get(_RUNNER, None)
+    if runner is None or not (problems := runner.unfinished.describe_unentered_blocks()):
+        return
+    if not (runner.outcomes or runner.unfinished.open_blocks):
+        pytest.fail(problems[0], pytrace=False)
+    runner.recording.warnings.extend(dict.fromkeys(problems))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -203,38 +222,30 @@ def _splitbrain_hosts() -> Iterator[KeptHosts]:
 
 
 @pytest.fixture
-def splitbrain(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Runner:
-    """Return a runner for the cluster that `--cluster` names."""
-    store = request.config.getoption("--splitbrain-store")
+def splitbrain(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Runner]:
+    """Provide a runner for the cluster that `--cluster` names."""
+    store = find_chosen_store(request.config, request.config.option)
     root = request.config.rootpath
-    recording = Recording(_choose_index_store(request.config, tmp_path_factory))
-    request.node.stash[RECORDING] = recording
-
-    return Runner(
+    runner = Runner(
         folders=tuple(folder for folder in request.path.parents if folder.is_relative_to(root)),
         cluster=request.config.getoption(OPTION) or _EMBEDDED,
-        store=tmp_path_factory.mktemp("store") if store is None else Path(store),
+        store=store or tmp_path_factory.mktemp("store"),
         seed=request.config.getoption("--splitbrain-seed"),
         width=request.config.stash.get(_WIDTH, USUAL_WIDTH),
         stderr=request.config.stash.get(_STDERR, None),
         is_attached=request.config.getoption("--splitbrain-attach"),
         debug=request.config.getoption("--splitbrain-debug"),
         config=request.config,
-        recording=recording,
         test=request.node.nodeid,
         hosts=request.getfixturevalue("_splitbrain_hosts"),
     )
+    request.node.stash[_RUNNER] = runner
+    request.node.stash[RECORDING] = runner.recording
+    yield runner
 
-
-def _choose_index_store(config: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the store for the index of the suite, which is the same in all workers."""
-    store = config.getoption("--splitbrain-store")
-    if store is not None:
-        return Path(config.invocation_params.dir, store)
-
-    temporary = tmp_path_factory.getbasetemp()
-    # Only workers of pytest-xdist have `workerinput`. A worker's temporary folder lies inside that
-    # of the session, which all workers share.
-    if hasattr(config, "workerinput"):
-        temporary = temporary.parent
-    return temporary / "splitbrain"
+    # pytest keeps its items until the session ends, and results are large.
+    del request.node.stash[_RUNNER]
+    if (problem := runner.unfinished.stop_all()) is not None:
+        pytest.fail(problem, pytrace=False)

@@ -18,6 +18,7 @@ from splitbrain.report.terminal.brief import fitted, rows_of
 
 ROWS = 30
 """The height of a shortened failure. pytest adds five rows: two headings and its summary."""
+NOTE_ROWS = 60
 _REDUNDANT_LINES = ("assert False", "+  where False = ")
 
 
@@ -41,8 +42,14 @@ def shorten_failure(
     shown_lines = [*fitted(lines, width, rows_above_footer), *footer]
 
     spare_rows = ROWS - rows_of(shown_lines, width)
+    # Notes get rows of their own: Hypothesis puts the failing input there.
+    shown_lines[-1:-1] = fitted(_list_notes(error.value), width, NOTE_ROWS)
     report.sections = list(_select_fitting_sections(report.sections, width, spare_rows))
     _replace_failure_text(item, report, "\n".join(shown_lines))
+
+
+def _list_notes(error: BaseException) -> list[str]:
+    return [line for note in getattr(error, "__notes__", ()) for line in str(note).splitlines()]
 
 
 def _save_full_report(report: pytest.TestReport, file: Path) -> None:
@@ -56,7 +63,7 @@ def _replace_failure_text(item: pytest.Item, report: pytest.TestReport, text: st
 
     # pytest builds this part of a report only from an exception, so one is raised and caught.
     with pytest.raises(pytest.fail.Exception) as short_error:
-        pytest.fail(text, pytrace=False)
+        raise pytest.fail.Exception(text, pytrace=False) from None
     report.longrepr = item.repr_failure(short_error)
 
     if summary is not None and hasattr(report.longrepr, "reprcrash"):
@@ -72,7 +79,9 @@ def _describe_assertion(
     # Leaving a `with splitbrain.start(...)` block may raise inside splitbrain, whose frames are
     # marked as hidden. `filter` drops them, so that the innermost frame is in the user's code.
     frames = error.traceback.filter(error) or error.traceback
-    innermost = frames[-1]
+    # Hypothesis calls the `teardown` of a state machine, so there that frame is a library's.
+    own_frames = [frame for frame in frames if "site-packages" not in Path(frame.path).parts]
+    innermost = (own_frames or frames)[-1]
     line_number = innermost.lineno + 1  # pytest counts from 0
     frame = traceback.FrameSummary(str(innermost.path), line_number, innermost.name)
     yield f"{short_path(Path(frame.filename))}:{frame.lineno}: {frame.line}"

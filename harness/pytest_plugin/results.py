@@ -82,9 +82,11 @@ class Checked:
     @property
     def explanation(self) -> str:
         """A short report that explains the verdict. pytest's summary quotes the first line."""
+        from splitbrain.pytest_plugin.checker_crash import split_tracebacks  # noqa: PLC0415
         from splitbrain.report.terminal.brief import brief_run  # noqa: PLC0415 - only if a test fails
 
-        return f"{self._headline}\n{brief_run(self.result, self.width)}"
+        result, traceback_lines = split_tracebacks(self.result)
+        return "\n".join([self._headline, brief_run(result, self.width), *traceback_lines])
 
     @property
     def report(self) -> str:

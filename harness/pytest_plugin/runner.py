@@ -12,14 +12,17 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 import pytest
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, choose_exit_code
+from splitbrain.pytest_plugin.recording import Recording
 from splitbrain.pytest_plugin.results import USUAL_WIDTH, Checked, Hunted
-from splitbrain.pytest_plugin.suite_collector import Recording
+from splitbrain.pytest_plugin.trials import is_trial
+from splitbrain.pytest_plugin.unfinished import Unfinished
+from splitbrain.util.interruptions import deferring_signal_errors
 
 if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts threads
     from splitbrain.core.findings import Symptom, Tally
@@ -28,6 +31,8 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.pytest_plugin.steps.block import Block
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
     from splitbrain.shrinking.recheck import Recheck
+
+__tracebackhide__ = True  # pytest shows the line of the test instead
 
 Outcome = TypeVar("Outcome", bound="Checked | Hunted | Recheck")
 
@@ -63,13 +68,19 @@ class Runner:
     debug: bool = False
     """The default for `run(debug=...)`, from `--splitbrain-debug`."""
     config: pytest.Config | None = field(default=None, repr=False, compare=False)
-    recording: Recording | None = field(default=None, repr=False, compare=False)
-    """Takes the test's runs for the report of the suite; None outside of the fixture."""
+    recording: Recording = field(default_factory=Recording, repr=False, compare=False)
+    """Takes the test's runs for the report of the suite."""
     test: str = ""
     """pytest's id of the test."""
+    unfinished: Unfinished = field(default_factory=Unfinished, repr=False, compare=False)
+    """What the fixture has to report or stop after the test."""
 
     def __repr__(self) -> str:
         return f"<Runner on {self.cluster}, seed {self.seed}>"
+
+    def _repr_pretty_(self, printer: Any, _is_cycle: bool) -> None:  # noqa: ANN401 - IPython's protocol
+        """Keep Hypothesis from printing every field, with whole results, among a test's input."""
+        printer.text(repr(self))
 
     def _lend_terminal(self, *, debug: bool) -> AbstractContextManager[None]:
         """Return a context in which a run that is being debugged can use the terminal."""
@@ -91,14 +102,22 @@ class Runner:
 
     @contextmanager
     def _guard_run(self) -> Iterator[None]:
-        """Use the session's shared hosts, and turn on the watchdog for code that hangs."""
+        """Use the session's shared hosts and the watchdog, and stop runs however the test ends.
+
+        An interruption is raised when the context ends, so results must be recorded within it.
+        """
         from splitbrain.plugins.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
 
         with (
+            deferring_signal_errors(),
+            self.unfinished.running(),
             nullcontext() if self.hosts is None else self.hosts.in_use(),
             nullcontext() if self.stderr is None else HEARTBEAT.enabled(self.stderr),
         ):
-            yield
+            try:
+                yield
+            except HarnessError as error:
+                raise pytest.fail.Exception(str(error), pytrace=False) from None
 
     def run(self, **arguments: Unpack[RunArguments]) -> Checked:
         """Run and check a system; each option of `splitbrain run` is an argument.
@@ -109,7 +128,7 @@ class Runner:
 
         Raises: pytest's failure with one line when the harness itself failed.
         """
-        return self._run(arguments)
+        return self._run(arguments, is_trial=is_trial())
 
     def start(
         self,
@@ -135,13 +154,16 @@ class Runner:
 
         expected = [expect] if isinstance(expect, str) else list(expect or ())
         script = Script(test=self.test, starts_load=load)
-        return Block(script, partial(self._run, arguments, expected=expected), expected)
+        run = partial(self._run, arguments, expected=expected, is_trial=is_trial())
+        return Block(script, run, expected, self.unfinished, self.recording)
 
     def _run(
         self,
         arguments: Mapping[str, object],
         steps_folder: Path | None = None,
         expected: Collection[str] = (),
+        *,
+        is_trial: bool,
     ) -> Checked:
         """Perform a run. steps_folder: where the block of `start` sends its steps."""
         from splitbrain.cli.from_python import run_with  # noqa: PLC0415 - keeps pytest quick
@@ -155,14 +177,14 @@ class Runner:
             defaults |= {"cluster": self.cluster, "seed": self.seed, "trust": True}
         options = defaults | explicit
 
-        try:
-            with self._guard_run(), self._lend_terminal(debug=bool(options["debug"])):
-                code, results = run_with(options, self.folders, steps_folder, self.test)
-        except HarnessError as error:
-            pytest.fail(str(error), pytrace=False)
-        if self.recording is not None:
-            self.recording.entries.extend(summarize_runs(results, results.summary_path, expected))
+        with self._guard_run(), self._lend_terminal(debug=bool(options["debug"])):
+            code, results = run_with(options, self.folders, steps_folder, self.test)
+            entries = summarize_runs(results, results.summary_path, expected)
+            self.recording.add(entries, is_trial=is_trial)
 
+        # A block interrupts its run itself, and then needs the result.
+        if steps_folder is None and any(result.interrupted for result in results):
+            raise KeyboardInterrupt
         deciding = _choose_deciding_result(results, code)
         return self._remember(Checked(deciding, tuple(results), self.width))
 
@@ -184,13 +206,9 @@ class Runner:
         }
         options = {**defaults, "attach": self.is_attached, **explicit}
 
-        try:
-            with self._guard_run():
-                summary, path = hunt_with(options, self.folders, self.test)
-        except HarnessError as error:
-            pytest.fail(str(error), pytrace=False)
-        if self.recording is not None:
-            self.recording.entries.append(summarize_hunt(summary, path))
+        with self._guard_run():
+            summary, path = hunt_with(options, self.folders, self.test)
+            self.recording.add([summarize_hunt(summary, path)])
 
         hunted = Hunted(summary, self.width, Path(str(options["store"])))
         if summary.ended == "interrupted":
@@ -219,13 +237,9 @@ class Runner:
         self._refuse_debugging("recheck")
         plan = replace(plan, test=self.test)
         request = RecheckRequest(plan, symptom, measured, self.store, time_limit_s, workers)
-        try:
-            with self._guard_run():
-                result = recheck_with(request)
-        except HarnessError as error:
-            pytest.fail(str(error), pytrace=False)
-        if self.recording is not None:
-            self.recording.entries.extend(summarize_stored_runs(result.runs))
+        with self._guard_run():
+            result = recheck_with(request)
+            self.recording.add(summarize_stored_runs(result.runs))
         if result.interrupted:
             raise KeyboardInterrupt
         return self._remember(result)
@@ -238,8 +252,6 @@ def _choose_deciding_result(results: Sequence[RunResult], code: int) -> RunResul
             # `refused` marks a usage error, as opposed to a failure of the harness.
             prefix = "" if result.refused else "the harness failed: "
             pytest.fail(f"{prefix}{result.failure}", pytrace=False)
-        if result.interrupted:
-            raise KeyboardInterrupt
 
     candidates = [result for result in results if choose_exit_code(result) == code]
     if not candidates:

@@ -15,6 +15,7 @@ from rich.console import Console
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.verdict import Status
+from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.report.commands import command_line, short_path
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.suite import SuiteTest, sort_failures_first
@@ -34,15 +35,19 @@ class SuiteReport:
         converted = msgspec.convert(tests, list[SuiteTest], from_attributes=True)
         self._tests = sort_failures_first(converted)
         self._config = config
+        self._exit_code: int | None = None
         self._index: Path | None = None
         self._index_error: str | None = None
 
-    def write_index(self, store: Path, *, is_interrupted: bool) -> None:
-        """Write the index. An error is only reported, and does not change pytest's exit code."""
+    def write_index(self, exit_code: int) -> None:
+        """Write the index, unless it has this exit code already. An error is only reported."""
+        if exit_code == self._exit_code:
+            return
+        self._exit_code = exit_code
         try:
-            self._index = write_suite_page(
-                store, self._config.rootpath.name, self._tests, is_interrupted=is_interrupted
-            )
+            store = choose_index_store(self._config)
+            project = self._config.rootpath.name
+            self._index = write_suite_page(store, project, self._tests, exit_code=exit_code)
         except (HarnessError, OSError) as error:
             self._index_error = UNICODE.text(str(error))
 
@@ -71,7 +76,7 @@ class SuiteReport:
             terminal.line(f"warning: the page was not written: {self._index_error}", yellow=True)
 
     def _show_warnings(self, terminal: pytest.TerminalReporter, *, is_verbose: bool) -> None:
-        """Print the warnings of valid runs below the names of their tests.
+        """Print the warnings of runs below the names of their tests.
 
         A warning may say that a run tested less than intended. It is printed here because pytest
         hides the output of passing tests. Python's `warnings` module is not used, since that would
@@ -91,12 +96,13 @@ class SuiteReport:
 
 
 def _list_warnings(test: SuiteTest) -> Iterator[str]:
-    """Yield the warnings of a test's valid runs, escaped and shortened for the terminal.
+    """Yield the warnings of a test and its runs, escaped and shortened for the terminal.
 
-    Runs that are not valid are skipped, because their explanation already includes their warnings.
+    Runs with an unexpected verdict are skipped, because their explanation includes their warnings.
     """
+    yield from (f"warning: {UNICODE.text(text, FULL_CELLS)}" for text in test.warnings)
     for entry in test.entries:
-        if entry.warnings and entry.counts.get(Status.VALID):
+        if entry.warnings and (entry.is_expected or entry.counts.get(Status.VALID)):
             yield from (UNICODE.text(text, FULL_CELLS) for text in entry.warnings)
             if entry.path is not None:
                 yield f"see: {command_line('show', short_path(Path(entry.path)))}"

@@ -34,6 +34,8 @@ class SuiteEntry(msgspec.Struct, frozen=True, kw_only=True):
     anomalies: Sequence[str] = ()
     is_expected: bool = False
     """Whether the run showed the anomalies that the test named with `expect`."""
+    is_set_aside: bool = False
+    """Whether the run found nothing, and is unknown because the test left or discarded it."""
     guarantees: Mapping[str, Status] = {}
     """The verdicts by checker or consistency level."""
     faults: Mapping[str, int] = {}
@@ -46,18 +48,43 @@ class SuiteEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def verdict(self) -> str:
+        if self.is_set_aside:
+            return "set aside"
         return f"{self.status}, expected" if self.is_expected else self.status.value
+
+    @property
+    def is_as_expected(self) -> bool:
+        return self.status is Status.VALID or self.is_expected
 
 
 class SuiteTest(msgspec.Struct, frozen=True, kw_only=True):
-    """A test that used splitbrain."""
+    """A test that used splitbrain, or anything else that failed in the same session."""
 
     id: str
     outcome: str
     """One of `OUTCOMES`."""
     error: str = ""
-    """The first line of pytest's message, if the test failed."""
+    """The first line of pytest's message if the test failed, or why it was skipped."""
+    line: str = ""
+    """The place and the code at which it failed."""
+    traceback: str = ""
+    """All that pytest prints for its failure."""
+    duration_s: float = 0.0
     entries: Sequence[SuiteEntry] = ()
+    warnings: Sequence[str] = ()
+    """Warnings about the test itself. Those about a run are in its entry."""
+
+    @property
+    def has_failed_by_verdict(self) -> bool:
+        """Whether the test's error only repeats the verdict of one of its runs."""
+        # pytest words a failed `assert run` as "assert <Checked invalid: ...".
+        message = self.error.removeprefix("assert <Checked ")
+        return any(message.startswith(f"{entry.status}: ") for entry in self.entries)
+
+    @property
+    def warning_count(self) -> int:
+        of_runs = merge_entries(self.entries).warnings if self.entries else ()
+        return len(self.warnings) + len(of_runs)
 
     @property
     def needs_attention(self) -> bool:
@@ -67,17 +94,23 @@ class SuiteTest(msgspec.Struct, frozen=True, kw_only=True):
         """
         if self.outcome != "passed":
             return self.outcome in ("failed", "interrupted")
-        return not all(entry.status is Status.VALID or entry.is_expected for entry in self.entries)
+        return bool(self.entries) and not merge_entries(self.entries).is_as_expected
 
 
 def merge_entries(entries: Sequence[SuiteEntry]) -> SuiteEntry:
-    """Return the worst of some entries, with the guarantees, faults and warnings of them all."""
-    worst = min(entries, key=_rank_entry)
+    """Return the worst of some entries, with the guarantees, faults and warnings of them all.
+
+    Entries that were set aside are only counted, unless there are no others.
+    """
     counts = Counter[Status]()
+    for entry in entries:
+        counts.update(entry.counts)
+
+    entries = [entry for entry in entries if not entry.is_set_aside] or entries
+    worst = min(entries, key=_rank_entry)
     faults = Counter[str]()
     guarantees: dict[str, Status] = {}
     for entry in entries:
-        counts.update(entry.counts)
         faults.update(entry.faults)
         for name, status in entry.guarantees.items():
             guarantees[name] = min(status, guarantees.get(name, status), key=_WORST_FIRST.index)
@@ -136,8 +169,20 @@ def format_outage(outage_s: float | None) -> str:
     return "-" if outage_s is None else f"{outage_s:,.1f} s"
 
 
+def list_reasons(test: SuiteTest) -> list[str]:
+    """Return a line or two that say why a test did not simply pass."""
+    if test.outcome != "passed" and not test.has_failed_by_verdict:
+        return [text for text in (test.line, test.error) if text]
+    if not test.needs_attention:
+        return []
+    worst = merge_entries(test.entries)
+    return [": ".join(filter(None, [", ".join(worst.anomalies), worst.reason]))]
+
+
 def describe_outcomes(tests: Sequence[SuiteTest]) -> str:
     """Return a text such as "7 tests: 1 failed, 6 passed"."""
+    if not tests:
+        return "no tests"
     counts = Counter(test.outcome for test in tests)
     parts = [f"{counts[outcome]:,} {outcome}" for outcome in OUTCOMES if counts[outcome]]
     return f"{count_text(len(tests), 'test')}: {', '.join(parts)}"
@@ -156,6 +201,6 @@ def list_totals(tests: Sequence[SuiteTest]) -> list[str]:
     parts.append(count_text(sum(total.faults.values()), "fault"))
     if total.outage_s is not None:
         parts.append(f"longest outage {format_outage(total.outage_s)}")
-    if total.warnings:
-        parts.append(count_text(sum(len(row.warnings) for row in rows), "warning"))
+    if warning_count := sum(test.warning_count for test in tests):
+        parts.append(count_text(warning_count, "warning"))
     return parts

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote
@@ -33,20 +34,28 @@ from splitbrain.store.summary_file import HuntedFailure, read_summary
 
 INDEX = "index.html"
 TEXT_LIMIT = 1000
+TRACEBACK_LINES = 400
+"""Of a longer traceback, the page has the end."""
+_INTERRUPTED = 2
+"""pytest's exit code after Ctrl-C, and after errors in the collection."""
 # Marks an index that splitbrain wrote, so that somebody else's index.html is never overwritten.
 _SIGNATURE = b'<meta name="generator" content="splitbrain">'
+_LINK_BACK = b'<a id="suite" href="%s">all tests</a>'
 _OUTCOME_STYLES = {"passed": "valid", "failed": "invalid"}
 
 
 def write_suite_page(
-    store: Path, project: str, tests: Sequence[SuiteTest], *, is_interrupted: bool = False
+    store: Path, project: str, tests: Sequence[SuiteTest], *, exit_code: int | None = 0
 ) -> Path:
-    """Write the index in place of an earlier one, and return it. Raises: StoreError, OSError."""
+    """Write the index in place of an earlier one, and return it.
+
+    exit_code: pytest's; None if its session has not ended. Raises: StoreError, OSError.
+    """
     index = store / INDEX
     if index.exists() and _SIGNATURE not in index.read_bytes():
         raise StoreError(f"{index} is not splitbrain's", advice="choose another --splitbrain-store")
 
-    outcome = _decide_outcome(tests, is_interrupted=is_interrupted)
+    outcome = _decide_outcome(tests, exit_code)
     sections: dict[str, list[Mapping[str, object]]] = {}
     for test in tests:
         sections.setdefault(_choose_heading(test), []).append(_describe_test(test, store))
@@ -54,25 +63,40 @@ def write_suite_page(
     text = html(
         asset(__package__, "assets/summary_parts.html", "assets/suite.html"),
         style=asset("splitbrain.report.page", "style.css") + asset(__package__, "assets/store.css"),
+        script=asset(__package__, "assets/suite.js"),
         project=_escape(project),
         outcome=outcome,
         status=_OUTCOME_STYLES.get(outcome, "unknown"),
         headline=describe_outcomes(tests),
-        totals=[*list_totals(tests), datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")],
+        totals=[
+            *list_totals(tests),
+            *_describe_exit(exit_code),
+            datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
+        ],
         sections=sections,
     )
     RunDirectory(store).write(INDEX, text.encode())
     return index
 
 
-def _decide_outcome(tests: Sequence[SuiteTest], *, is_interrupted: bool) -> str:
-    """Return the outcome of the suite as a whole."""
+def _decide_outcome(tests: Sequence[SuiteTest], exit_code: int | None) -> str:
+    """Return the outcome of the suite as a whole. It is "passed" only if pytest says so too."""
     outcomes = {test.outcome for test in tests}
-    if "failed" in outcomes:
+    if exit_code is None:
+        return "unfinished"
+    if "failed" in outcomes or exit_code not in (0, _INTERRUPTED):
         return "failed"
-    if is_interrupted:
+    if "interrupted" in outcomes or exit_code == _INTERRUPTED:
         return "interrupted"
+    if not tests:
+        return "empty"
     return "passed" if "passed" in outcomes else tests[0].outcome
+
+
+def _describe_exit(exit_code: int | None) -> list[str]:
+    if exit_code is None:
+        return ["pytest is still running, or has ended without a report"]
+    return [f"pytest's exit code {exit_code:d}"] if exit_code else []
 
 
 def _choose_heading(test: SuiteTest) -> str:
@@ -83,29 +107,34 @@ def _choose_heading(test: SuiteTest) -> str:
 
 def _describe_test(test: SuiteTest, store: Path) -> Mapping[str, object]:
     file, _, name = test.id.partition("::")
-
-    # If the test failed by asserting a run's result, its error only repeats the run's verdict.
-    # pytest words such an error as "assert <Checked invalid: ...".
-    message = test.error.removeprefix("assert <Checked ")
-    repeats_verdict = any(message.startswith(f"{entry.status}: ") for entry in test.entries)
+    traceback_lines = test.traceback.splitlines()[-TRACEBACK_LINES:]
+    is_told = test.outcome != "passed"
     return {
-        "name": _escape(name),
-        "file": _escape(file),
-        "error": "" if repeats_verdict else _escape(test.error),
-        "entries": [_describe_entry(entry, store) for entry in test.entries],
+        "name": _escape(name or file),
+        "file": _escape(file) if name else "",
+        "duration": f"{test.duration_s:,.1f} s",
+        "line": "" if test.has_failed_by_verdict else _escape(test.line),
+        "error": "" if test.has_failed_by_verdict else _escape(test.error),
+        "has_failed": test.outcome == "failed",
+        "traceback": "\n".join(_escape(line.expandtabs()) for line in traceback_lines),
+        "warnings": [_escape(text) for text in test.warnings],
+        "entries": [_describe_entry(entry, store, is_told=is_told) for entry in test.entries],
     }
 
 
-def _describe_entry(entry: SuiteEntry, store: Path) -> Mapping[str, object]:
-    """Return the template's values for one result of a test: a run, or a summary of many runs."""
+def _describe_entry(entry: SuiteEntry, store: Path, *, is_told: bool) -> Mapping[str, object]:
+    """Return the template's values for one result of a test: a run, or a summary of many runs.
+
+    is_told: the page already says why the test has ended.
+    """
     page = None if entry.path is None else _bring_page(Path(entry.path), store)
     return {
         "address": None if page is None else quote(os.fsencode(page.relative_to(store))),
-        "status": "expected" if entry.is_expected else entry.status.value,
+        "status": "expected" if entry.is_expected or entry.is_set_aside else entry.status.value,
         "verdict": entry.verdict,
         "title": _escape(entry.title),
         "anomalies": _escape(", ".join(entry.anomalies)),
-        "reason": _escape(entry.reason),
+        "reason": "" if entry.is_set_aside and is_told else _escape(entry.reason),
         "guarantees": list_guarantees(entry, UNICODE),
         "faults": list_faults(entry, UNICODE),
         "outage": format_outage(entry.outage_s),
@@ -119,7 +148,21 @@ def _bring_page(source: Path, store: Path) -> Path | None:
         page = link_run(source, store) / PAGE if source.is_dir() else _bring_summary(source, store)
     except (OSError, HarnessError):  # a test may delete its runs; the others still get links
         return None
+    _link_back(page, store)
     return page if page.is_file() else None
+
+
+def _link_back(page: Path, store: Path) -> None:
+    """End the header of a page in the store with a link to the index.
+
+    The page is not drawn again, since that would mean reading its whole run.
+    """
+    link = _LINK_BACK % os.fsencode(os.path.relpath(store / INDEX, page.parent))
+    with suppress(OSError, StoreError):  # the page is useful without the link
+        text = page.read_bytes()
+        if link not in text:
+            linked = text.replace(b"</header>", link + b"</header>", 1)
+            RunDirectory(page.parent).write(page.name, linked)
 
 
 def _bring_summary(source: Path, store: Path) -> Path:
@@ -142,7 +185,7 @@ def _bring_summary(source: Path, store: Path) -> Path:
             folder_and_name = Path(run).parts[-2:]
             directory = source_store.joinpath(*folder_and_name)
             if directory.is_dir():
-                link_run(directory, store)
+                _link_back(link_run(directory, store) / PAGE, store)
 
     target = store / source.parent.name / source.name
     if not target.exists():

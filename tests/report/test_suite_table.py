@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from rich.cells import cell_len
 
@@ -66,7 +68,7 @@ def test_no_other_run_of_a_test_hides_an_unknown_one():
 def test_the_index_replaces_only_an_earlier_index(tmp_path):
     tests = [make_test("test_<i>", path=str(tmp_path / "deleted"))]
     write_suite_page(tmp_path, "shop", tests)
-    index = write_suite_page(tmp_path, "shop", tests, is_interrupted=True)
+    index = write_suite_page(tmp_path, "shop", tests, exit_code=2)
     assert '<p class="badge">interrupted</p>' in index.read_text()
     assert "(no page)" in index.read_text()
     assert "<i>" not in index.read_text()
@@ -75,3 +77,44 @@ def test_the_index_replaces_only_an_earlier_index(tmp_path):
     with pytest.raises(StoreError, match="is not splitbrain's"):
         write_suite_page(tmp_path, "shop", tests)
     assert index.read_text() == "our home page"
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "badge"), [(0, "passed"), (1, "failed"), (3, "failed"), (None, "unfinished")]
+)
+def test_the_index_is_green_only_if_pytest_is(tmp_path, exit_code, badge):
+    index = write_suite_page(tmp_path, "shop", [make_test("test_fine")], exit_code=exit_code)
+    assert f'<p class="badge">{badge}</p>' in index.read_text()
+
+
+def test_a_long_name_and_a_long_reason_fit(samples):
+    name = f"t.py::test_{'x' * 90}"
+    test = SuiteTest(id=name, outcome="interrupted", line="t.py:3: \x1b[2J", error="why " * 90)
+    console = samples.plain_console(80)
+
+    show_suite(console, [test, make_test("test_fine", warnings=["careful"], faults={"kill": 1})])
+
+    assert max(map(cell_len, samples.written(console).splitlines())) <= 80
+    assert "\x1b" not in samples.written(console)
+
+
+@pytest.mark.browser
+def test_the_index_filters_its_tests_and_keeps_their_text_as_text(tmp_path, browser):
+    markup = "</pre><img src=x>"
+    texts = dict.fromkeys(["error", "line", "traceback"], markup) | {"traceback": f"E {markup}"}
+    tests = [
+        SuiteTest(id="t.py::test_a", outcome="failed", duration_s=2.5, warnings=[markup], **texts),
+        make_test("test_b", faults={"kill": 1}),
+        SuiteTest(id="t.py::test_c", outcome="skipped"),
+    ]
+    browser.open(write_suite_page(tmp_path, "shop", tests).as_uri(), ready="document.body")
+    assert browser.run("return document.images.length") == 0
+    assert browser.run("return document.querySelector('pre').textContent") == f"E {markup}"
+    assert "2.5 s" in browser.text("main")
+
+    search = browser.driver.find_element("id", "search")
+    for words, names in {"KILL passed": ["test_b"], "skipped": ["test_c"], "pears": []}.items():
+        search.clear()
+        search.send_keys(words)
+        assert re.findall(r"test_\w", browser.text("main")) == names
+    assert not browser.console_messages()

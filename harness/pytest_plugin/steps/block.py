@@ -4,10 +4,14 @@ The run is an ordinary one, and a background thread waits for it. The test keeps
 thread, so its assertions, breakpoints and Ctrl-C work as in any other test. The two talk
 through a `Connection`, a socket in a temporary folder: the test sends a step, and the run answers.
 
-    how the block ends       the run                       the test
-    normally                 final phase and checkers      fails unless the verdict is as expected
-    with an exception        the same, but never valid     fails with it, and shows the report
-    Ctrl-C, or pytest dies   heals and stops               is interrupted
+Libraries end a test with exceptions of their own, which may mean a failure, a skip or another try.
+Only pytest's report tells which, so the block does not guess. It asks two questions:
+
+    Was the test interrupted, by a signal or within a step? Then the run heals and stops at once.
+    Otherwise it goes through its final phase. Either way it is checked and stored.
+
+    Has the run found an anomaly that the test does not expect? Then the block raises an
+    AssertionError, unless pytest is exiting. Otherwise the test's exception goes on.
 """
 
 from __future__ import annotations
@@ -31,15 +35,23 @@ from splitbrain.controller.script.live_test import SCRIPT
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.errors import WaitTimeoutError
 from splitbrain.core.script import Script
+from splitbrain.core.verdict import Status
 from splitbrain.plugins.references import passing, share_objects
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.pytest_plugin.steps.connection import Connection, RunEndedError, find_line
+from splitbrain.pytest_plugin.trials import discard_trial, is_trial
 from splitbrain.report.terminal.brief import describe_last_steps
+from splitbrain.util.interruptions import is_from_signal_handler
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin import Checked
+    from splitbrain.pytest_plugin.recording import Recording
+    from splitbrain.pytest_plugin.unfinished import Unfinished
 
 __tracebackhide__ = True
+
+_ENDS_OF_SESSION = (KeyboardInterrupt, pytest.exit.Exception)
+_DISCARDED = "Hypothesis has discarded examples whose runs were unknown"
 
 
 class Block:
@@ -47,17 +59,28 @@ class Block:
 
     `run` is a function that takes the temporary folder, performs the whole run, and returns its
     result. `expected` lists the anomalies that the run must show; without any, it must be valid.
+    The block is listed in `unfinished` until it has been left.
 
     `__enter__` creates the rest of the state: the `_connection`, the future `_run`, the `_cluster`
     that the test uses, and the `_cleanup` that stops the run and removes the folder.
     """
 
     def __init__(
-        self, script: Script, run: Callable[[Path], Checked], expected: Collection[str]
+        self,
+        script: Script,
+        run: Callable[[Path], Checked],
+        expected: Collection[str],
+        unfinished: Unfinished,
+        recording: Recording,
     ) -> None:
+        self.line = find_line(walk_stack(inspect.currentframe()))
+        """Where the test has called `start`."""
         self._script = script
         self._perform_run = run
         self._expected = expected
+        self._unfinished = unfinished
+        self._recording = recording
+        unfinished.unentered_blocks.append(self)
 
     # Help a user who forgot `with`, and uses this object as the cluster. The method is hidden from
     # type checkers, which would otherwise accept any attribute name.
@@ -68,6 +91,9 @@ class Block:
 
     def __enter__(self) -> LiveCluster:
         """Start the run, and wait until its system is ready for the first step."""
+        with suppress(ValueError):  # a block may be entered again
+            self._unfinished.unentered_blocks.remove(self)
+
         with ExitStack() as cleanup:
             folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="splitbrain-")))
             (folder / SCRIPT).write_bytes(msgspec.json.encode(self._script))
@@ -88,6 +114,8 @@ class Block:
                 pass  # the run's result says why
             else:
                 self._cluster = LiveCluster(self._connection, description, name_plugin)
+                self._unfinished.open_blocks.append(self)
+                cleanup.callback(self._unfinished.open_blocks.remove, self)
                 # The start has worked, so the cleanup is left to `__exit__`.
                 self._cleanup = cleanup.pop_all()
                 return self._cluster
@@ -97,37 +125,64 @@ class Block:
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
         """Let the run finish, and judge it; return True to suppress the block's exception."""
         with self._cleanup:
-            if self._was_interrupted(error):
-                return False
-            self._end_script(error)
-            wait([self._run])
+            if not self._was_interrupted(error):
+                self._end_script(error)
+                wait([self._run])
 
         if error is None or isinstance(error, RunEndedError):
             self._cluster.result = self._run.result()
+            self._discard_unknown_trial(self._cluster.result)
             self._require_expected_verdict(self._cluster.result)
             return False
         return self._handle_test_error(error)
 
+    def stop(self) -> None:
+        """Stop the run of a block that the test has not left."""
+        self._cleanup.close()
+
     def _handle_test_error(self, error: BaseException) -> bool:
         """Judge a finished run whose test has raised; return True to suppress the exception."""
+        if isinstance(error, _ENDS_OF_SESSION):
+            return False
         if (failure := self._run.exception()) is not None:
             error.add_note(f"the run failed too: {failure}")
             return False
 
         result = self._run.result()
         self._cluster.result = result
-        # The test passes despite a wait that timed out if the run shows the expected anomalies,
-        # because the defect behind them may also have caused the timeout.
-        if isinstance(error, WaitTimeoutError) and self._has_expected_anomalies(result):
-            return True
-
-        # Skipping the rest of a test must not hide what the run has found.
-        is_skipped = isinstance(error, pytest.skip.Exception | pytest.xfail.Exception)
-        if is_skipped and result.anomalies:
-            self._require_expected_verdict(result)
+        if not result.anomalies:
+            self._recording.set_aside(result.result.path)
+        elif self._has_expected_anomalies(result):
+            # The test passes despite a wait that timed out, because the defect behind the expected
+            # anomalies may also have caused the timeout.
+            if isinstance(error, WaitTimeoutError):
+                return True
+        elif not isinstance(error, AssertionError):
+            raise self._report_anomalies(result, error)
 
         self._add_notes(error, result)
         return False
+
+    def _report_anomalies(self, result: Checked, error: BaseException) -> AssertionError:
+        """Return the failure that takes the place of an exception which might hide anomalies."""
+        failure = AssertionError(result.explanation)
+        line = find_line(walk_tb(error.__traceback__))
+        failure.add_note(f"the block was left at {line} by {_describe_error(error)}")
+        for name in self._expected:
+            failure.add_note(f"expected {_add_spelling_hint(name, result)}")
+        return failure
+
+    def _discard_unknown_trial(self, result: Checked) -> None:
+        """Discard an example of Hypothesis that proves nothing, such as one without operations.
+
+        If it failed instead, Hypothesis would report that example, which is usually the smallest.
+        """
+        run = result.result
+        if is_trial() and run.status is Status.UNKNOWN and run.mistake is None:
+            self._recording.set_aside(run.path)
+            if _DISCARDED not in self._recording.warnings:
+                self._recording.warnings.append(_DISCARDED)
+            discard_trial()
 
     def _add_notes(self, error: BaseException, result: Checked) -> None:
         """Add misspelt expectations and a report of the run to the test's exception."""
@@ -142,11 +197,11 @@ class Block:
             error.add_note(f"\n{describe_last_steps(result.result, result.width)}")
 
     def _was_interrupted(self, error: BaseException | None) -> bool:
-        """Return whether pytest is exiting, or an exception has interrupted a step."""
-        if isinstance(error, KeyboardInterrupt | SystemExit | pytest.exit.Exception):
-            return True
+        """Return whether pytest is exiting, a time limit is over, or a step was interrupted."""
         if error is None or isinstance(error, RunEndedError):
             return False
+        if isinstance(error, (*_ENDS_OF_SESSION, SystemExit)) or is_from_signal_handler(error):
+            return True
         return self._has_unanswered_step()
 
     def _has_unanswered_step(self) -> bool:
@@ -166,9 +221,8 @@ class Block:
             if error is None:
                 self._connection.end(None, find_line(walk_stack(inspect.currentframe())))
             else:
-                first_line = str(error).partition("\n")[0].encode(errors="replace").decode()
                 line = find_line(walk_tb(error.__traceback__))
-                self._connection.end(f"{type(error).__name__}: {first_line}", line)
+                self._connection.end(_describe_error(error), line)
 
     def _stop_run(self) -> None:
         """Make sure that the run is over, and so that no fault is left."""
@@ -184,6 +238,11 @@ class Block:
         if self._expected and not self._has_expected_anomalies(result):
             expected = " and ".join(_add_spelling_hint(name, result) for name in self._expected)
             pytest.fail(f"expected {expected}, but the run is {result.explanation}", pytrace=False)
+
+
+def _describe_error(error: BaseException) -> str:
+    first_line = str(error).partition("\n")[0].encode(errors="replace").decode()
+    return f"{type(error).__name__}: {first_line}"
 
 
 def _add_spelling_hint(expected: str, result: Checked) -> str:

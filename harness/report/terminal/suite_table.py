@@ -2,54 +2,53 @@
 
 Six columns must fit 80 characters. The names of tests wrap at their underscores.
 Guarantees and faults get the remaining room, and those that do not fit appear as a count: "+3".
+Why a test did not pass is written below its row, across all columns. rich's tables cannot do that,
+so the cells are laid out here.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
+from itertools import zip_longest
 
-from rich.cells import cell_len
+from rich.cells import cell_len, chop_cells
 from rich.console import Console
-from rich.table import Table
 from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.glyphs import Glyphs, glyphs_for
 from splitbrain.report.headline import count_text
 from splitbrain.report.suite import (
+    SuiteEntry,
     SuiteTest,
     describe_outcomes,
     format_outage,
     list_faults,
     list_guarantees,
+    list_reasons,
     list_totals,
     merge_entries,
 )
 from splitbrain.report.terminal.checker_table import STATUS_STYLES
-from splitbrain.report.terminal.indented import Indented, table_of
 from splitbrain.report.terminal.screen import Screen
 
 TESTS_SHOWN = 20
 """A longer suite shows at most this many tests, and only those that need attention."""
 LIST_LINES = 2
 LEAST_WIDTH = 76
-_FIXED_WIDTH = 30
-"""The width of the verdict, the outage, the warnings, and the gaps between all columns."""
-_NAME_SHARE = 0.46
+_GAP = "  "
+_FIGURES = ("outage", "warn")
+"""The headings of the columns that are aligned to the right."""
+_REASON_INDENT = "    "
+_NAME_SHARE = 0.5
 """The largest share of the remaining width that the names of tests may take."""
 _FAULT_SHARE = 0.38
 """The share of faults in the room that the names leave."""
-_LEAST_FAULT_WIDTH = 12
+_LEAST_FAULT_WIDTH = len("partition x99")
 _NAME_LIMIT = 300
 _WRAP_POINTS = re.compile(r"(?<=[_/-])|(?<=::)|(?=\[)")
-
-
-class _Widths(NamedTuple):
-    guarantees: int
-    faults: int
 
 
 def show_suite(console: Console, tests: Sequence[SuiteTest], *, verbose: bool = False) -> None:
@@ -60,8 +59,9 @@ def show_suite(console: Console, tests: Sequence[SuiteTest], *, verbose: bool = 
 
     glyphs = glyphs_for(console)
     if shown:
-        table = _build_table(shown, _shorten_names(tests, glyphs), console.width, glyphs)
-        console.print(Indented(table, 0))
+        columns = _draw_columns(shown, _shorten_names(tests, glyphs), console.width, glyphs)
+        for line in _lay_out(shown, columns, console.width, glyphs):
+            console.print(line, soft_wrap=True)
         console.print()
 
     totals = [Text(describe_outcomes(tests), "bold"), *map(Text, list_totals(tests))]
@@ -81,66 +81,118 @@ def _shorten_names(tests: Sequence[SuiteTest], glyphs: Glyphs) -> dict[str, str]
     }
 
 
-def _build_table(
+def _draw_columns(
     tests: Sequence[SuiteTest], names: dict[str, str], width: int, glyphs: Glyphs
-) -> Table:
-    warnings_heading = "warnings" if width >= 100 else "warn"
-    room = width - _FIXED_WIDTH - (len(warnings_heading) - len("warn"))
+) -> dict[str, list[Text]]:
+    """Return the cells of each column, by heading. Without warnings, there is no such column."""
+    entries = [merge_entries(test.entries) if test.entries else None for test in tests]
+    verdicts = [_draw_verdict(test, entry) for test, entry in zip(tests, entries, strict=True)]
+    figures = {
+        "outage": [Text(format_outage(entry.outage_s) if entry else "") for entry in entries]
+    }
+    if any(test.warning_count for test in tests):
+        figures["warn"] = [Text(str(test.warning_count or ""), "bold yellow") for test in tests]
+
+    # The names, the guarantees and the faults share what the other columns and the gaps leave.
+    fixed = {"verdict": verdicts, **figures}
+    room = width - sum(_measure(heading, cells) for heading, cells in fixed.items())
+    room -= len(_GAP) * (len(fixed) + 2)
     name_limit = int(room * _NAME_SHARE)
     name_cells = [_draw_name(names[test.id], test.outcome, name_limit, glyphs) for test in tests]
-
-    name_width = max(line.cell_len for cell in name_cells for line in cell.split())
-    room -= min(name_width, name_limit)
+    room -= _measure("  test", name_cells)
     fault_width = max(_LEAST_FAULT_WIDTH, int(room * _FAULT_SHARE))
-    widths = _Widths(guarantees=room - fault_width, faults=fault_width)
 
-    table = table_of(
-        glyphs,
-        ["wrapped", "left", "left", "left", "right", "right"],
-        ["  test", "verdict", "checked", "faults", "outage", warnings_heading],
-    )
-    for test, name in zip(tests, name_cells, strict=True):
-        table.add_row(name, *_draw_results(test, widths, glyphs))
-    return table
+    return {
+        "  test": name_cells,
+        "verdict": verdicts,
+        "checked": [_draw_guarantees(entry, room - fault_width, glyphs) for entry in entries],
+        "faults": [_draw_faults(entry, fault_width, glyphs) for entry in entries],
+        **figures,
+    }
+
+
+def _measure(heading: str, cells: Sequence[Text]) -> int:
+    """Return the width of a column."""
+    return max(len(heading), *(line.cell_len for cell in cells for line in cell.split()))
+
+
+def _lay_out(
+    tests: Sequence[SuiteTest], columns: dict[str, list[Text]], width: int, glyphs: Glyphs
+) -> Iterator[Text]:
+    """Yield the lines of the table: the headings, and then each test's row and its reasons."""
+    widths = {heading: _measure(heading, cells) for heading, cells in columns.items()}
+
+    def join_cells(cells: Sequence[Text]) -> Text:
+        aligned = [cell.copy() for cell in cells]
+        for cell, (heading, column_width) in zip(aligned, widths.items(), strict=True):
+            cell.align("right" if heading in _FIGURES else "left", column_width)
+        line = Text(_GAP).join(aligned)
+        line.rstrip()
+        return line
+
+    yield join_cells([Text(heading, "dim") for heading in columns])
+    for test, *cells in zip(tests, *columns.values(), strict=True):
+        for parts in zip_longest(*(cell.split() for cell in cells), fillvalue=Text()):
+            yield join_cells(parts)
+        for reason in list_reasons(test):
+            line = Text(_REASON_INDENT + glyphs.text(reason, _NAME_LIMIT), "dim")
+            line.truncate(width, overflow=glyphs.overflow)
+            yield line
 
 
 def _draw_name(name: str, outcome: str, width: int, glyphs: Glyphs) -> Text:
     """Return the name of a test after a sign for its outcome, on as many lines as it needs."""
-    lines = [""]
-    for piece in _WRAP_POINTS.split(name):
-        if lines[-1] and cell_len(lines[-1] + piece) > width - 2:
-            lines.append("")
-        lines[-1] += piece
+    lines = _wrap_name(name, width - 2)
+    # Begin the parameters on a new line, unless that takes one more.
+    function, bracket, parameters = name.partition("[")
+    apart = [*_wrap_name(function, width - 2), *_wrap_name(bracket + parameters, width - 2)]
+    if len(apart) == len(lines):
+        lines = apart
 
     signs = {"passed": (glyphs.passed, "green"), "failed": (glyphs.fail_end, "bold red")}
     sign = signs.get(outcome, ("-", "yellow"))
     return Text.assemble(sign, " ", ("\n  ".join(lines), "bold" if outcome == "failed" else ""))
 
 
-def _draw_results(test: SuiteTest, widths: _Widths, glyphs: Glyphs) -> list[Text]:
-    """Return the cells that follow the name of a test."""
-    if not test.entries:
-        return [Text("no run", "dim")]
+def _wrap_name(name: str, width: int) -> list[str]:
+    lines = [""]
+    for piece in _WRAP_POINTS.split(name):
+        if lines[-1] and cell_len(lines[-1] + piece) > width:
+            lines.append("")
+        lines[-1] += piece
+    return [part for line in lines for part in chop_cells(line, width) or [""]]
 
-    entry = merge_entries(test.entries)
-    verdict = Text(entry.status.upper(), f"bold {STATUS_STYLES[entry.status]}")
+
+def _draw_verdict(test: SuiteTest, entry: SuiteEntry | None) -> Text:
+    """Return the verdict of a test's runs, or its outcome if that has another cause."""
+    has_anomaly = entry is not None and entry.status is Status.INVALID and not entry.is_expected
+    if not (test.outcome == "passed" or test.has_failed_by_verdict or has_anomaly):
+        return Text(test.outcome.upper(), "bold red" if test.outcome == "failed" else "yellow")
+    if entry is None:
+        return Text("no run", "dim")
     if entry.is_expected:
-        verdict = Text.assemble(entry.status.upper(), ("\nexpected", "dim"))
-    elif (run_count := sum(entry.counts.values())) > 1:
-        verdict = Text.assemble(verdict, (f"\n{run_count} runs", "dim"))
+        return Text.assemble(entry.status.upper(), ("\nexpected", "dim"))
 
+    verdict = Text(entry.status.upper(), f"bold {STATUS_STYLES[entry.status]}")
+    if (run_count := sum(entry.counts.values())) > 1:
+        return Text.assemble(verdict, (f"\n{run_count} runs", "dim"))
+    return verdict
+
+
+def _draw_guarantees(entry: SuiteEntry | None, width: int, glyphs: Glyphs) -> Text:
+    if entry is None:
+        return Text()
     guarantees = [
         Text(name, "" if status is Status.VALID or entry.is_expected else STATUS_STYLES[status])
         for name, status in list_guarantees(entry, glyphs)
     ]
-    faults = [Text(text) for text in list_faults(entry, glyphs)]
-    return [
-        verdict,
-        _fit_list(guarantees, widths.guarantees, glyphs),
-        _fit_list(faults, widths.faults, glyphs),
-        Text(format_outage(entry.outage_s)),
-        Text(str(len(entry.warnings) or ""), "bold yellow"),
-    ]
+    return _fit_list(guarantees, width, glyphs)
+
+
+def _draw_faults(entry: SuiteEntry | None, width: int, glyphs: Glyphs) -> Text:
+    if entry is None:
+        return Text()
+    return _fit_list([Text(text) for text in list_faults(entry, glyphs)], width, glyphs)
 
 
 def _fit_list(items: Sequence[Text], width: int, glyphs: Glyphs) -> Text:

@@ -1,0 +1,55 @@
+"""What one test has done with splitbrain, until it is attached to pytest's report of that test."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from splitbrain.report.suite import SuiteEntry
+
+
+@dataclass(frozen=True, slots=True)
+class Recording:
+    """The entries and warnings of one test that have not been reported yet."""
+
+    entries: list[SuiteEntry] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    """Warnings about the test itself. Those about a run are in its entry."""
+    _trial_paths: set[str | None] = field(default_factory=set)
+
+    def add(self, entries: Iterable[SuiteEntry], *, is_trial: bool = False) -> None:
+        """Record entries. is_trial: they belong to an example that Hypothesis is only trying."""
+        for entry in entries:
+            self.entries.append(entry)
+            if is_trial:
+                self._trial_paths.add(entry.path)
+
+    def set_aside(self, run: Path) -> None:
+        """Mark a run that was left early or discarded, and has found nothing."""
+        from msgspec import structs  # noqa: PLC0415 - keeps pytest quick
+
+        for index, entry in enumerate(self.entries):
+            if entry.path == str(run.absolute()):
+                self.entries[index] = structs.replace(entry, is_set_aside=True)
+
+    def delete_trials(self) -> None:
+        """Delete the runs with which Hypothesis has found and shrunk a failure.
+
+        Its last run stays. If that shows no anomaly, as when the failure is flaky, so does the
+        latest run that shows one.
+        """
+        kept = [*self.entries[-1:], *[entry for entry in self.entries if entry.anomalies][-1:]]
+        doomed_paths = self._trial_paths - {entry.path for entry in kept}
+        self.entries[:] = [entry for entry in self.entries if entry.path not in doomed_paths]
+        for path in filter(None, doomed_paths):
+            shutil.rmtree(path, ignore_errors=True)
+        self._trial_paths.clear()
+
+
+RECORDING = pytest.StashKey[Recording]()

@@ -1,0 +1,94 @@
+"""Carries what a test did with splitbrain from the process that ran it to pytest's main process.
+
+pytest makes one `TestReport` each for the setup, the call and the teardown of a test. The
+*attachment* is an attribute of these objects. It has only plain values, because pytest-xdist sends
+it from its workers, which may be on other machines.
+"""
+
+from __future__ import annotations
+
+import linecache
+from contextlib import suppress
+from pathlib import Path
+from traceback import walk_tb
+from typing import Any, TypedDict
+
+import pytest
+
+from splitbrain.pytest_plugin.recording import RECORDING, Recording
+
+IS_REMOTE = "splitbrain_is_remote"
+"""The key in a worker's `workerinput` that says whether the main process cannot see its files."""
+_ATTRIBUTE = "splitbrain_suite"
+_PAGE = "report.html"
+
+
+class Attachment(TypedDict):
+    """What has happened in a test since its last report."""
+
+    entries: list[dict[str, Any]]
+    """Each has the fields of a `SuiteEntry`."""
+    warnings: list[str]
+    line: str
+    """The place and the code at which the test has raised an exception, if it has."""
+    pages: dict[str, bytes]
+    """The pages of a remote worker's runs, by the path of the run."""
+
+
+def uses_splitbrain(item: pytest.Item) -> bool:
+    """Return whether a test has asked for the fixture, even if it was skipped before it got it."""
+    return RECORDING in item.stash or "splitbrain" in getattr(item, "fixturenames", ())
+
+
+def attach(report: pytest.TestReport, item: pytest.Item, error: BaseException | None) -> None:
+    """Move a test's new entries and warnings to its report."""
+    import msgspec  # noqa: PLC0415 - keeps pytest quick
+
+    recording = item.stash.get(RECORDING, None) or Recording()
+    if report.failed:
+        recording.delete_trials()
+
+    pages = {}
+    if getattr(item.config, "workerinput", {}).get(IS_REMOTE):
+        for path in filter(None, (entry.path for entry in recording.entries)):
+            with suppress(OSError):
+                pages[path] = Path(path, _PAGE).read_bytes()
+
+    attachment = Attachment(
+        entries=msgspec.to_builtins(recording.entries, str_keys=True),
+        warnings=[*recording.warnings],
+        line="" if error is None else _find_own_line(item, error),
+        pages=pages,
+    )
+    setattr(report, _ATTRIBUTE, attachment)
+    recording.entries.clear()
+    recording.warnings.clear()
+
+
+def get_attachment(report: pytest.TestReport) -> Attachment | None:
+    """Return the attachment of a report; None if its test does not use splitbrain."""
+    attachment: Attachment | None = getattr(report, _ATTRIBUTE, None)
+    return attachment
+
+
+def store_remote_pages(attachment: Attachment, store: Path) -> None:
+    """Write the pages of a remote worker's runs into a store, and point their entries there."""
+    for entry in attachment["entries"]:
+        if (page := attachment["pages"].get(entry["path"])) is not None:
+            run = store.joinpath(*Path(entry["path"]).parts[-2:])
+            with suppress(OSError):  # the index then says that there is no page
+                run.mkdir(parents=True, exist_ok=True)
+                (run / _PAGE).write_bytes(page)
+                entry["path"] = str(run)
+
+
+def _find_own_line(item: pytest.Item, error: BaseException) -> str:
+    """Return the innermost line of a traceback that is in the test's project, not in a library."""
+    for frame, number in reversed([*walk_tb(error.__traceback__)]):
+        file = Path(frame.f_code.co_filename)
+        module = str(frame.f_globals.get("__name__"))
+        is_library = "site-packages" in file.parts or module.startswith("splitbrain.")
+        is_own = file == item.path or (file.is_relative_to(item.config.rootpath) and not is_library)
+        if is_own:
+            return f"{file.name}:{number}: {linecache.getline(str(file), number).strip()}"
+    return ""
