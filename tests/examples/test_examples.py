@@ -84,3 +84,18 @@ def test_release(example, version, test, symptom):
     is_rejected = version == "2" and symptom is not None
     output = project.run("pytest", f"--candidate={version}", "-k", test, status=int(is_rejected))
     assert (symptom if is_rejected else "1 passed") in output.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.wheel
+def test_hypothesis(example):
+    project = example("hypothesis")
+    output = project.run("pytest", "--splitbrain-store", "store", status=1).stdout
+
+    assert "1 failed, 1 passed" in output
+    steps = [line.removeprefix("state.") for line in output.splitlines() if line[:6] == "state."]
+    assert steps == [
+        "depose_leader(kind='partition')",
+        "write_then_read(reader='old leader')",
+        "teardown()",
+    ]
