@@ -22,6 +22,8 @@ from types import FrameType
 
 from splitbrain.util.signals import count_interrupts, requests_to_end
 
+__tracebackhide__ = True  # pytest shows the line of the test instead
+
 _Handler = Callable[[int, FrameType | None], object]
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from splitbrain.core.errors import HarnessError, StoreError
+from splitbrain.core.verdict import Status
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.html import asset, html
 from splitbrain.report.page import PAGE
@@ -108,7 +109,6 @@ def _choose_heading(test: SuiteTest) -> str:
 def _describe_test(test: SuiteTest, store: Path) -> Mapping[str, object]:
     file, _, name = test.id.partition("::")
     traceback_lines = test.traceback.splitlines()[-TRACEBACK_LINES:]
-    is_told = test.outcome != "passed"
     return {
         "name": _escape(name or file),
         "file": _escape(file) if name else "",
@@ -118,23 +118,28 @@ def _describe_test(test: SuiteTest, store: Path) -> Mapping[str, object]:
         "has_failed": test.outcome == "failed",
         "traceback": "\n".join(_escape(line.expandtabs()) for line in traceback_lines),
         "warnings": [_escape(text) for text in test.warnings],
-        "entries": [_describe_entry(entry, store, is_told=is_told) for entry in test.entries],
+        "entries": [_describe_entry(entry, test, store) for entry in test.entries],
     }
 
 
-def _describe_entry(entry: SuiteEntry, store: Path, *, is_told: bool) -> Mapping[str, object]:
-    """Return the template's values for one result of a test: a run, or a summary of many runs.
+def _describe_entry(entry: SuiteEntry, test: SuiteTest, store: Path) -> Mapping[str, object]:
+    """Return the template's values for one result of a test: a run, or a summary of many runs."""
+    verdict = entry.verdict
+    style = "expected" if entry.is_expected or entry.is_set_aside else entry.status.value
+    # As in the table, a run that is unknown because of how its test ended shows that ending.
+    has_other_ending = test.outcome != "passed" and not test.has_failed_by_verdict
+    if has_other_ending and entry.status is Status.UNKNOWN:
+        verdict = test.outcome
+        style = _OUTCOME_STYLES.get(test.outcome, "unknown")
 
-    is_told: the page already says why the test has ended.
-    """
     page = None if entry.path is None else _bring_page(Path(entry.path), store)
     return {
         "address": None if page is None else quote(os.fsencode(page.relative_to(store))),
-        "status": "expected" if entry.is_expected or entry.is_set_aside else entry.status.value,
-        "verdict": entry.verdict,
+        "status": style,
+        "verdict": verdict,
         "title": _escape(entry.title),
         "anomalies": _escape(", ".join(entry.anomalies)),
-        "reason": "" if entry.is_set_aside and is_told else _escape(entry.reason),
+        "reason": "" if entry.is_set_aside and has_other_ending else _escape(entry.reason),
         "guarantees": list_guarantees(entry, UNICODE),
         "faults": list_faults(entry, UNICODE),
         "outage": format_outage(entry.outage_s),

@@ -87,6 +87,11 @@ def test_the_index_is_green_only_if_pytest_is(tmp_path, exit_code, badge):
     assert f'<p class="badge">{badge}</p>' in index.read_text()
 
 
+def test_a_run_that_a_failed_assertion_has_ended_is_not_called_unknown(tmp_path):
+    test = make_test("test_wrong", "failed", Status.UNKNOWN)
+    assert '<td class="ground">failed</td>' in write_suite_page(tmp_path, "x", [test]).read_text()
+
+
 def test_a_long_name_and_a_long_reason_fit(samples):
     name = f"t.py::test_{'x' * 90}"
     test = SuiteTest(id=name, outcome="interrupted", line="t.py:3: \x1b[2J", error="why " * 90)
