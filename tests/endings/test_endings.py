@@ -19,13 +19,15 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from splitbrain import fault_lives
+from splitbrain.cluster.embedded import state
 from splitbrain.core.script import End
 from splitbrain.util.polling import wait_until
 from splitbrain.verdicts.check import show_path
 from splitbrain.web.suite_page import write_suite_page
 
 SUITE = Path(__file__).parents[1] / "testdata" / "endings_suite.py"
-DEADLINE_S = 400
+DEADLINE_S = 300
+"""For each test of a session."""
 
 
 class Ending(NamedTuple):
@@ -123,7 +125,7 @@ def run_session(folder: Path, place: Place, tests: list[str], *options: str) -> 
             stdout=output,
             stderr=output,
             start_new_session=True,
-            timeout=DEADLINE_S,
+            timeout=DEADLINE_S * max(1, len(tests)),
             check=False,
         )
     return session.returncode, (folder / "output").read_text()
@@ -167,6 +169,7 @@ def require_reported(folder: Path, output: str, ending: Ending) -> None:
         assert run_page.read_text().count('href="../../index.html"') == 1
 
 
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("place", [*PLACES, *ON_HOSTS])
 def test_endings_after_which_pytest_goes_on(tmp_path, place):
     endings = ENDINGS
@@ -193,6 +196,9 @@ def test_ctrl_c(tmp_path, place, ending):
 
 def require_what_survives_pytest(folder: Path, place: Place) -> None:
     """A separate process stops and stores its run. Otherwise only the journal is left."""
+    hosts = f"{(folder / 'injected').read_text()}-*"  # named after the process of the run
+    assert not wait_until(lambda: "hosts" if any(state.parent().glob(hosts)) else None, DEADLINE_S)
+
     run = folder / "store/latest"
     if not place.is_separate:
         assert (run / "journal").exists()

@@ -35,7 +35,7 @@ class Alarm(Nemesis):
 
     def inject(self, testbed, resolved):
         if numbers := os.environ.pop("ALARM", None):
-            Path("injected").touch()
+            Path("injected").write_text(str(os.getpid()))
             process, number = map(int, numbers.split())
             os.kill(process, number)
         return "the signal was sent"
