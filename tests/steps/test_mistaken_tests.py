@@ -52,12 +52,6 @@ async def assert_without_await(cluster):
 
 # Each is an assertion, and gets a cluster and a client at the leader. The key "k" has the value 1.
 RAISING = {
-    r"read at n. has no .result, since it was refused \(.*ask .is_ok": lambda cluster, client: (
-        read_while_all_are_down(cluster, client).result is None
-    ),
-    "has no .served_by": lambda cluster, client: (
-        read_while_all_are_down(cluster, client).served_by != "n1"
-    ),
     "has no .applied, since its outcome is unknown": lambda cluster, client: (
         write_while_all_are_paused(cluster, client).applied
     ),
@@ -92,6 +86,9 @@ RAISING = {
     "write `async with`": lambda cluster, _: enter(cluster.aio.kill("n1")),
 }
 SPOILING = {
+    "has no .result.*this line has checked nothing": lambda cluster, client: (
+        read_while_all_are_down(cluster, client).result is not None
+    ),
     r"no time passed under partition-1 \(test_mistaken_tests.py": lambda cluster, client: enter(
         cluster.partition(client.node)
     ),
@@ -122,6 +119,35 @@ def test_a_situation_that_never_happened_is_unknown(start, message):
         SPOILING[message](cluster, write_first_value(cluster))
     (rule,) = [rule for rule in cluster.result.result.rules if rule.rule == "too-little-load"]
     assert re.search(message, rule.text)
+
+
+def test_a_missing_result_is_not_none(start):
+    with start(load=False) as cluster:
+        failed = read_while_all_are_down(cluster, write_first_value(cluster))
+        with pytest.raises(AssertionError, match=r"no answer: the read at n. has no .result"):
+            assert failed.result is None
+
+
+def test_comparisons_with_a_missing_result_work_as_with_none_and_warn(start):
+    with start(load=False) as cluster:
+        client = write_first_value(cluster)
+        assert read_while_all_are_down(cluster, client).result in (None, 1)
+        cluster.kill("all").heal(wait=False)
+        while client.read("k").result != 1:
+            cluster.sleep(0.1)
+
+        clients = [cluster.client(node, stay=True) for node in cluster.nodes]
+        with cluster.kill(clients[0].node):
+            cluster.wait_until(lambda: any(one.read("k").result == 1 for one in clients))
+            for holds in (lambda it: it is not None, lambda it: it != 2, lambda it: it > 0):
+                with pytest.raises(StepError, match="still got no answer"):
+                    cluster.wait_until(
+                        lambda f=holds: f(clients[0].read("k").result), timeout_s=0.2
+                    )
+
+    *uses, condition = cluster.result.result.warnings
+    assert [".result of an operation without an answer" in use for use in uses] == [True, True]
+    assert "one of its operations got no answer" in condition
 
 
 def test_what_may_be_meant_gets_one_warning_for_each_line(start):
@@ -173,6 +199,8 @@ def test_a_right_test_gets_no_warning(start):
 
         cluster.kill("all").heal(wait=False)
         cluster.wait_until(lambda: client.read("k").result in (1, 2))
+        with cluster.pause("all"), suppress(StepError):
+            cluster.wait_until(lambda: client.write("other", 1), timeout_s=0)
         with cluster.partition(shape="one"):
             cluster.sleep(0.01)
         with cluster.partition("n1"):

@@ -34,6 +34,7 @@ from splitbrain.controller.background import in_background
 from splitbrain.controller.script.live_test import SCRIPT
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.errors import WaitTimeoutError
+from splitbrain.core.rules import Rule
 from splitbrain.core.script import Script
 from splitbrain.core.verdict import Status
 from splitbrain.plugins.references import passing, share_objects
@@ -52,6 +53,13 @@ __tracebackhide__ = True
 
 _ENDS_OF_SESSION = (KeyboardInterrupt, pytest.exit.Exception)
 _DISCARDED = "Hypothesis has discarded examples whose runs were unknown"
+_TESTED_TOO_LITTLE = frozenset(
+    str(rule)
+    for rule in (
+        *(Rule.TOO_LITTLE_LOAD, Rule.FAILING_OPERATION, Rule.UNREAD_WRITES),
+        *(Rule.MISSED_FAULTS, Rule.MISSED_SCHEDULE, Rule.NOTHING_CHECKED),
+    )
+)
 
 
 class Block:
@@ -173,12 +181,13 @@ class Block:
         return failure
 
     def _discard_unknown_trial(self, result: Checked) -> None:
-        """Discard an example of Hypothesis that proves nothing, such as one without operations.
+        """Discard an example of Hypothesis that tested too little, such as one without operations.
 
         If it failed instead, Hypothesis would report that example, which is usually the smallest.
         """
         run = result.result
-        if is_trial() and run.status is Status.UNKNOWN and run.mistake is None:
+        is_too_small = any(record.rule in _TESTED_TOO_LITTLE for record in run.rules)
+        if is_trial() and run.status is Status.UNKNOWN and is_too_small and run.mistake is None:
             self._recording.set_aside(run.path)
             if _DISCARDED not in self._recording.warnings:
                 self._recording.warnings.append(_DISCARDED)

@@ -49,9 +49,7 @@ class PendingOperation(Handle):
         if step.stays and completion.served_by not in (None, step.node):
             message = f"{completion.served_by} answered {operation}: this client cannot stay"
             raise UsageError(message, advice="let its `connect` obey `stays_at_node`")
-        return LiveCompletion(
-            Ending(completion, operation, value["only_reads"], self._connection.warn)
-        )
+        return LiveCompletion(Ending(completion, operation, value["only_reads"], self._connection))
 
 
 class _Operations(ABC, Generic[R]):

@@ -5,18 +5,14 @@ from __future__ import annotations
 import inspect
 import reprlib
 from collections.abc import Callable, Coroutine
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from splitbrain.core.errors import UsageError, WaitTimeoutError
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import TryCondition
 from splitbrain.pytest_plugin.steps.connection import Connection
-from splitbrain.pytest_plugin.steps.outcomes import (
-    IS_RETRYING,
-    CommandResult,
-    LiveCompletion,
-    NoAnswerError,
-)
+from splitbrain.pytest_plugin.steps.missing_answer import MISSING_IN_CONDITION, MissingAnswer, Use
+from splitbrain.pytest_plugin.steps.outcomes import CommandResult, LiveCompletion
 
 __tracebackhide__ = True
 
@@ -46,26 +42,42 @@ def await_condition(
         # Each step stores its outcome in `last_text`. Clear it, so that the error below quotes only
         # a step that the condition itself took.
         connection.last_text = ""
-        token = IS_RETRYING.set(True)
-        try:
-            value = condition()
-            _check_value(connection, value)
-            if value:
-                return value
-            seen = f"still gave {_SHORT_REPR.repr(value)}"
-        except NoAnswerError:
-            seen = "still got no answer to an operation"
-        finally:
-            IS_RETRYING.reset(token)
+        value, is_true, missing = _try(connection, condition)
+        # A missing answer may lose a comparison, as in `any(read.result == 1 for read in reads)`.
+        if is_true and all(answer.use is Use.FOUND_UNEQUAL for answer in missing):
+            if missing:
+                connection.warn(
+                    "the condition was true, though one of its operations got no answer"
+                )
+            return cast("T", value)
 
+        seen = "got no answer to an operation" if missing else f"gave {_SHORT_REPR.repr(value)}"
         if connection.now_s >= deadline_s:
             break
         connection.take(Sleep(RETRY_S))
 
-    message = f"the condition {seen} after {timeout_s * pace:g} s"
+    message = f"the condition still {seen} after {timeout_s * pace:g} s"
     if connection.last_text:
         message += f"; its last step: {connection.last_text}"
     raise WaitTimeoutError(message)
+
+
+def _try(
+    connection: Connection, condition: Callable[[], T | None]
+) -> tuple[T | None, bool, list[MissingAnswer]]:
+    """Call a condition once. Return its value, whether that is true, and its missing answers."""
+    missing: list[MissingAnswer] = []
+    token = MISSING_IN_CONDITION.set(missing)
+    try:
+        value = condition()
+        _check_value(connection, value)
+        return value, bool(value), missing
+    except (TypeError, AttributeError):
+        if not missing:
+            raise
+        return None, False, missing  # as for `7 in read.result`
+    finally:
+        MISSING_IN_CONDITION.reset(token)
 
 
 def _check_value(connection: Connection, value: object) -> None:

@@ -37,6 +37,7 @@ from splitbrain.core.script import (
     SourceLine,
     StepStatus,
 )
+from splitbrain.pytest_plugin.steps.missing_answer import MissingAnswer, Use
 from splitbrain.pytest_plugin.steps.thread_count import ThreadCount
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
@@ -79,6 +80,8 @@ class Connection:
         """Numbers for the steps that later ones refer to."""
         self.unawaited_lines: dict[int, SourceLine] = {}
         """By an id, the lines of the async steps that were created, but not awaited so far."""
+        self.missing_answers: list[tuple[MissingAnswer, SourceLine]] = []
+        """Those that the test got outside of `wait_until`, each with its line."""
         self._channel: Channel | None = None
         self._reader: threading.Thread | None = None
         self._lock = threading.Lock()
@@ -157,6 +160,10 @@ class Connection:
             for unawaited in dict.fromkeys(self.unawaited_lines.copy().values()):
                 text = "this step was never taken; write `await` before it"
                 self._ask(Remark(text, spoils_test=True), unawaited)
+            unused = {at: it for it, at in self.missing_answers if it.use is Use.NONE}
+            for at, missing in unused.items():
+                text = f"{missing.reason}, so this line has checked nothing; ask .is_ok first"
+                self._ask(Remark(text, spoils_test=True), at)
         self._ask(End(error), line)
 
     def close(self) -> None:

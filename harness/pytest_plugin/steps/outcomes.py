@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextvars import ContextVar
 from dataclasses import dataclass
 from subprocess import CompletedProcess
 from typing import Any
@@ -11,16 +9,13 @@ from typing import Any
 from splitbrain.core.errors import StepError, UsageError
 from splitbrain.core.operation import Outcome
 from splitbrain.generators.processes import Completion
+from splitbrain.pytest_plugin.steps.connection import Connection, find_calling_line
 from splitbrain.pytest_plugin.steps.handle import Handle
+from splitbrain.pytest_plugin.steps.missing_answer import MISSING_IN_CONDITION, MissingAnswer
 
 __tracebackhide__ = True
 
-IS_RETRYING: ContextVar[bool] = ContextVar("is_retrying", default=False)
-"""Whether `wait_until` is calling its condition, for which a failure only means "not yet"."""
-
-
-class NoAnswerError(StepError):
-    """A test has asked for a part of an answer that the system never gave."""
+_ASK_FIRST = "ask .is_ok first, or retry it with wait_until"
 
 
 @dataclass(slots=True)
@@ -31,7 +26,7 @@ class Ending:
     operation: str
     """The operation in words, such as "the read at n1"."""
     only_reads: bool
-    warn: Callable[[str], None]
+    connection: Connection
     is_inspected: bool = False
     """Whether the test has asked whether the operation succeeded."""
 
@@ -39,7 +34,7 @@ class Ending:
 class LiveCompletion(Handle, Completion):
     """How an operation of a test ended. It is true if the operation certainly took effect.
 
-    Without an answer of the system, `result` and `served_by` raise StepError.
+    Without an answer of the system, `result` and `served_by` are a `MissingAnswer`.
     """
 
     __slots__ = ("_ending",)
@@ -76,26 +71,24 @@ class LiveCompletion(Handle, Completion):
 
     @property
     def result(self) -> Any:  # noqa: ANN401 - any JSON value
-        self._require_answer("result")
-        return self._ending.completion.result
+        return self._get_answer("result")
 
     @property
-    def served_by(self) -> str | None:
-        self._require_answer("served_by")
-        return self._ending.completion.served_by
+    def served_by(self) -> Any:  # noqa: ANN401 - a node, None or a `MissingAnswer`
+        return self._get_answer("served_by")
 
     @property
     def applied(self) -> bool:
         completion = self._ending.completion
         if completion.is_unknown:
-            self._require_answer("applied")
+            raise StepError(self._explain("applied"), advice=_ASK_FIRST)
         return completion.is_ok and completion.applied
 
     def __bool__(self) -> bool:
         ending = self._ending
         may_take_effect = ending.completion.is_unknown and not ending.only_reads
-        if may_take_effect and not ending.is_inspected and not IS_RETRYING.get():
-            ending.warn(
+        if may_take_effect and not ending.is_inspected and MISSING_IN_CONDITION.get() is None:
+            ending.connection.warn(
                 "an operation with an unknown outcome counted as false, but may take effect; "
                 "ask .is_ok or .is_unknown"
             )
@@ -105,6 +98,9 @@ class LiveCompletion(Handle, Completion):
     def __eq__(self, other: object) -> bool:
         """Compare the answers of two operations, whichever nodes gave them."""
         if isinstance(other, LiveCompletion):
+            for outcome in (self, other):
+                if self is not other and not outcome._ending.completion.is_ok:
+                    raise StepError(outcome._explain("result"), advice=_ASK_FIRST)
             return self is other or (self.result, self.applied) == (other.result, other.applied)
         if isinstance(other, Completion):
             return self._ending.completion == other
@@ -113,18 +109,29 @@ class LiveCompletion(Handle, Completion):
     def __hash__(self) -> int:
         raise UsageError(f"{self._noun} cannot be looked up in a set", advice=self._advice)
 
-    def _require_answer(self, field: str) -> None:
-        """Raise if there was no answer. A test that knows this already only gets a warning."""
+    def _get_answer(self, field: str) -> Any:  # noqa: ANN401
+        """Return a field that only an answer has. A test that knows of the failure gets None."""
         ending = self._ending
-        completion = ending.completion
-        if completion.is_ok:
-            return
-        if ending.is_inspected and not IS_RETRYING.get():
-            ending.warn(f".{field} of an operation without an answer says nothing about the system")
-            return
+        if ending.completion.is_ok:
+            return getattr(ending.completion, field)
+
+        missing = MissingAnswer(self._explain(field))
+        if (in_condition := MISSING_IN_CONDITION.get()) is not None:
+            in_condition.append(missing)
+            return missing
+
+        ending.connection.warn(
+            f".{field} of an operation without an answer says nothing; {_ASK_FIRST}"
+        )
+        if ending.is_inspected:
+            return None
+        ending.connection.missing_answers.append((missing, find_calling_line()))
+        return missing
+
+    def _explain(self, field: str) -> str:
+        completion = self._ending.completion
         how = "its outcome is unknown" if completion.is_unknown else "it was refused"
-        message = f"{ending.operation} has no .{field}, since {how} ({completion.error})"
-        raise NoAnswerError(message, advice="ask .is_ok first, or retry it with wait_until")
+        return f"{self._ending.operation} has no .{field}, since {how} ({completion.error})"
 
 
 class CommandResult(Handle, CompletedProcess[str]):
