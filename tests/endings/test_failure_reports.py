@@ -23,7 +23,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 from hypothesis.stateful import rule, run_state_machine_as_test
 
-from splitbrain import Anomaly, Checker, Need, Verdict
+from splitbrain import Anomaly, Checker, Need, Status, Verdict
 from splitbrain.pytest_plugin.hypothesis import SETTINGS, ClusterMachine
 
 FEW = settings(SETTINGS, database=None, derandomize=True, max_examples=4, stateful_step_count=1)
@@ -38,6 +38,11 @@ class NoSeven(Checker):
 class Crash(NoSeven):
     def check(self, evidence):
         return {}["apples"]
+
+class Unsure(NoSeven):
+    def check(self, evidence):
+        found = super().check(evidence).anomalies
+        return Verdict(status=Status.UNKNOWN, reasons=("7 is odd",)) if found else Verdict.of([])
 
 def start(splitbrain, checker=NoSeven):
     return splitbrain.start(system="raft", nodes=3, load=False, checkers=[checker])
@@ -58,6 +63,12 @@ def test_given(splitbrain, value):
 @given(value=st.sampled_from([1, 2]))
 def test_crash(splitbrain, value):
     with start(splitbrain, Crash) as cluster:
+        write(cluster, value)
+
+@FEW
+@given(value=st.sampled_from([1, 7]))
+def test_unsure(splitbrain, value):
+    with start(splitbrain, Unsure) as cluster:
         write(cluster, value)
 
 class Machine(ClusterMachine):
@@ -131,6 +142,10 @@ def test_the_smallest_failing_input_is_shown_and_only_its_run_is_kept(session):
     (plan,) = session.list_runs("test_given")
     assert 7 in [call["step"].get("argument") for call in plan["script"]["calls"]]
     assert "test_given\n  warning: Hypothesis has discarded" in session.output
+
+
+def test_an_example_that_is_unknown_for_another_reason_than_its_size_fails(session):
+    assert "7 is odd" in session.get_failure("test_unsure")
 
 
 def test_a_rule_that_fails_is_reported_with_its_line(session):

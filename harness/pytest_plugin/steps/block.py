@@ -186,7 +186,8 @@ class Block:
         If it failed instead, Hypothesis would report that example, which is usually the smallest.
         """
         run = result.result
-        is_too_small = any(record.rule in _TESTED_TOO_LITTLE for record in run.rules)
+        rules = {record.rule for record in run.rules}
+        is_too_small = not run.evidence.history or not rules.isdisjoint(_TESTED_TOO_LITTLE)
         if is_trial() and run.status is Status.UNKNOWN and is_too_small and run.mistake is None:
             self._recording.set_aside(run.path)
             if _DISCARDED not in self._recording.warnings:
