@@ -36,6 +36,7 @@ BROKEN = {
 }
 CASES = [(contract, *case) for contract, cases in BROKEN.items() for case in cases]
 FOLDERS = ("checkers", "nemeses", "system_under_test", "workloads")
+INSTALLED_TOOLS = ("demos", "gate")
 
 
 def _lay_out(repository: Path, target: Path) -> Path:
@@ -43,7 +44,7 @@ def _lay_out(repository: Path, target: Path) -> Path:
     top = target / "splitbrain"
     for folder, place in [
         ("harness", top),
-        ("tools", top),
+        *((f"tools/{name}", top / name) for name in INSTALLED_TOOLS),
         *((name, top / name) for name in FOLDERS),
     ]:
         for file in (repository / folder).rglob("*.py"):

@@ -446,7 +446,7 @@ def test_a_run_that_did_not_end_stays_unknown_however_often_it_is_judged(
         again = check_path(result.path, CheckOptions(checkers=checkers))
         assert again.verdicts["linearizable"].status is Status.VALID
         assert again.status is Status.UNKNOWN
-        assert "the run did not end: its last recorded phase is final" in again.notes
+        assert "the run did not end: its last recorded phase is retry" in again.notes
 
 
 @pytest.mark.thorough

@@ -309,7 +309,7 @@ class FinalPhase:
             self._service_deadline = Deadline(self._now_s(), self._bound_s)
 
     def _sample(self) -> None:
-        """Find out whether the system fails more often than before the faults."""
+        """Test whether the system fails more often than before the faults."""
         service = self._checklist.service
         sampler = Sampler(
             prober=self._prober,
@@ -318,7 +318,7 @@ class FinalPhase:
             pause=self._pause,
             record=self.record,
         )
-        # The load may have proved already that it does.
+        # No sample is needed if the load has proved that already.
         self._is_as_before = all(item.rule for item in self._checklist.partial_items)
         if self._is_as_before and (sizes := choose_sizes(service)):
             self._announce_wait("operations to succeed as often as before the faults")
