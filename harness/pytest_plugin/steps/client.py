@@ -27,12 +27,16 @@ class PendingOperation(Handle):
     """An operation that was sent in the background. It is checked even if nobody waits for it."""
 
     _connection: Connection
-    _step: Send
+    _id: int
+    _operation: str = "operation"
+    """The operation in words, such as "read at n1"."""
+    _staying_node: str | None = None
+    """The only node that may answer, if the client stays there."""
     _noun = "an operation in the background"
     _advice = "it has no outcome yet: call wait()"
 
     def __repr__(self) -> str:
-        return f"<pending {self._step.f} at {self._step.node}>"
+        return f"<pending {self._operation}>"
 
     # This is hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
@@ -42,11 +46,10 @@ class PendingOperation(Handle):
 
     def wait(self) -> Completion:
         """Wait until the operation has ended or timed out, and return its outcome."""
-        step = self._step
-        value = self._connection.take(AwaitReply(step.id)).value
+        value = self._connection.take(AwaitReply(self._id)).value
         completion = msgspec.convert(value["completion"], Completion)
-        operation = f"the {step.f} at {step.node}"
-        if step.stays and completion.served_by not in (None, step.node):
+        operation = f"the {self._operation}"
+        if self._staying_node and completion.served_by not in (None, self._staying_node):
             message = f"{completion.served_by} answered {operation}: this client cannot stay"
             raise UsageError(message, advice="let its `connect` obey `stays_at_node`")
         return LiveCompletion(Ending(completion, operation, value["only_reads"], self._connection))
@@ -55,7 +58,9 @@ class PendingOperation(Handle):
 class _Operations(ABC, Generic[R]):
     """The methods that a client has both in the foreground and in the background."""
 
-    def __init__(self, connection: Connection, node: str, session: int, *, stays: bool) -> None:
+    def __init__(
+        self, connection: Connection, node: str, session: int, *, stays: bool = False
+    ) -> None:
         self._connection = connection
         self._stays = stays
         self.node = node
@@ -96,7 +101,8 @@ class BackgroundClient(_Operations[PendingOperation]):
         )
         # `take` hands a step to the run, and waits until the run has carried it out.
         self._connection.take(step)
-        return PendingOperation(self._connection, step)
+        staying_node = self.node if self._stays else None
+        return PendingOperation(self._connection, step.id, f"{f} at {self.node}", staying_node)
 
 
 class LiveClient(_Operations[Completion]):
