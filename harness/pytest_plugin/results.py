@@ -61,10 +61,16 @@ class Checked:
 
     @property
     def history(self) -> History:
-        """The operations of the run; `history.frame()` has them as a pandas frame."""
+        """The operations of the run; `history.frame()` has them as a pandas frame.
+
+        It ends before the sample that tests recovery, which `result.evidence.history` has too.
+        """
+        from splitbrain.service.record import FinalRecord  # noqa: PLC0415 - keeps pytest quick
+
         history = self.result.evidence.history
         assert history is not None, "every run records one"
-        return history
+        sample_ns = FinalRecord.from_facts(self.result.evidence.facts).first_sample_ns
+        return history if sample_ns is None else history.take(history.start_ns < sample_ns)
 
     @property
     def impact(self) -> pd.DataFrame:

@@ -15,6 +15,7 @@ from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.controller.final.sampler import SIZE
 from splitbrain.core.fault import Schedule
 from splitbrain.core.verdict import valid
+from splitbrain.pytest_plugin.results import Checked
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
@@ -38,6 +39,13 @@ def test_a_healthy_store_gets_one_sample_of_each_kind_at_each_node():
     assert run.valid
     assert run.evidence.facts["first_sample_ns"] == run.evidence.facts["last_sample_ns"][0]
     assert [count for (f, _), count in count_sampled(run).items() if f == "add"] == [SIZE] * 3
+
+
+def test_the_history_that_a_test_gets_ends_before_the_sample():
+    run = simulate(plan_of("Healthy", "set", rate_hz=5.0, schedule=CUT))
+    sample_ns = run.evidence.facts["first_sample_ns"]
+    earlier = [op for op in run.evidence.history if op.start_ns < sample_ns]
+    assert [*Checked(run).history] == earlier != [*run.evidence.history]
 
 
 def test_a_short_load_gets_a_small_sample():
