@@ -34,7 +34,7 @@ from splitbrain.core.journal import Phase
 from splitbrain.core.load_meter import NS, LoadMeter
 from splitbrain.core.roles import recorded_roles
 from splitbrain.core.rules import AppliedRule, Rule
-from splitbrain.core.script import read_transcript
+from splitbrain.core.script import read_missed_situations
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, unknown
 from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
@@ -80,7 +80,7 @@ class Stats(HistoryChecker):
         applied_rules = [
             *_record_client_errors(history, run.in_final | run.in_retries),
             *_record_long_pause(evidence),
-            *_record_missed_situations(evidence),
+            *map(Rule.TOO_LITTLE_LOAD.record, read_missed_situations(evidence.facts)),
             *_record_failing_operations(history, evidence, run.in_load),
             *self._record_missed_floors(history, run, is_floor_waived=is_floor_waived),
         ]
@@ -286,12 +286,6 @@ def _record_long_pause(evidence: Evidence) -> Iterator[AppliedRule]:
             f"the controller was paused for {paused_s:.1f} s of the load of {load_s:.1f} s: "
             "the system was hardly tested"
         )
-
-
-def _record_missed_situations(evidence: Evidence) -> Iterator[AppliedRule]:
-    """Yield a reason for each situation that a test's steps have set up, but not tested."""
-    if (transcript := read_transcript(evidence.facts)) is not None:
-        yield from map(Rule.TOO_LITTLE_LOAD.record, transcript.missed_situations)
 
 
 def _record_failing_operations(

@@ -98,11 +98,6 @@ class _AttemptsAfterHealing:
     is_down_after_bound: bool
     """Whether enough operations were tried after the bound, and none of them succeeded."""
 
-    @property
-    def was_tried_enough(self) -> bool:
-        """Whether the lack of a success within the bound would prove an outage."""
-        return self.was_tried_throughout_bound or self.is_down_after_bound
-
     @classmethod
     def measure(cls, service: Service) -> _AttemptsAfterHealing:
         started_ns = service.started_ns
@@ -200,7 +195,7 @@ def _judge_failures(
     if never_succeeded and not can_blame_system:
         reason = "nothing ever succeeded: the client may be at fault as well as the system"
         return Rule.UNPROVED_OUTAGE.apply(valid(), reason)
-    if attempts.was_tried_enough:
+    if attempts.was_tried_throughout_bound or attempts.is_down_after_bound:
         return invalid([_build_anomaly(service, attempts, is_default_bound=is_default_bound)])
     return Rule.UNPROVED_OUTAGE.apply(valid(), *_explain_too_few_attempts(service, attempts))
 

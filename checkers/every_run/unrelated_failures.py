@@ -22,7 +22,7 @@ import numpy as np
 from splitbrain.core.columns import Booleans
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.service.absences import Absence
-from splitbrain.service.model import NEVER, Service
+from splitbrain.service.model import NEVER, Service, find_by_group
 from splitbrain.service.refusals import Refusals
 
 
@@ -80,7 +80,9 @@ class UnrelatedFailures:
             return np.zeros_like(service.is_ok)
 
         is_write = service.history.took_effect & ~self._is_read
-        first_write_ns = service.find_on_key(np.minimum, service.ended_ns, among=is_write)
+        first_write_ns = find_by_group(
+            service.key_codes, np.minimum, service.ended_ns, among=is_write
+        )
         follows: Booleans = service.started_ns >= first_write_ns
         return follows
 
@@ -95,9 +97,11 @@ class UnrelatedFailures:
         # A write with an unknown outcome may be applied at any time, so nothing is surely after it.
         may_have_written = ~self._is_read & (service.history.outcome != FAIL_CODE)
         applied_by_ns = np.where(service.is_ok, service.ended_ns, NEVER)
-        last_write_ns = service.find_on_key(np.maximum, applied_by_ns, among=may_have_written)
-        last_read_ns = service.find_on_key(
-            np.maximum, service.started_ns, among=self._is_read & service.is_ok
+        last_write_ns = find_by_group(
+            service.key_codes, np.maximum, applied_by_ns, among=may_have_written
+        )
+        last_read_ns = find_by_group(
+            service.key_codes, np.maximum, service.started_ns, among=self._is_read & service.is_ok
         )
 
         was_written = last_write_ns > 0

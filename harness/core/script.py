@@ -11,7 +11,7 @@ meant for hardware of normal speed, and the run multiplies them by the cluster's
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Annotated, Any
 
@@ -314,6 +314,12 @@ class Transcript(msgspec.Struct, kw_only=True):
     def to_value(self) -> Value:
         value: Value = msgspec.to_builtins(self)
         return value
+
+
+def read_missed_situations(facts: Mapping[str, Value]) -> Sequence[str]:
+    """Return a reason for each situation that a test's steps have set up, but not tested."""
+    transcript = read_transcript(facts)
+    return () if transcript is None else transcript.missed_situations
 
 
 def read_transcript(facts: Mapping[str, Value]) -> Transcript | None:

@@ -101,9 +101,9 @@ class Checklist:
 
     @property
     def are_failures_scattered(self) -> bool:
-        """Whether a proved partial outage hits most keys. One that seems dead is only unlucky."""
+        """Whether a partial outage hits most keys. One that seems dead is then only unlucky."""
         service = self.service
-        for outage in (item.outage for item in self.partial_items if item.rule is None):
+        for outage in (item.outage for item in self.partial_items):
             meanwhile = slice(outage.rows[0], outage.rows[-1])
             tried = service.key_codes[meanwhile][
                 service.select(outage.kind, outage.node)[meanwhile]
@@ -177,10 +177,9 @@ class Checklist:
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
-        return outage.chance <= UNUSUAL_CHANCE and self._do_others_serve(outage)
-
-    def _do_others_serve(self, outage: Outage) -> bool:
-        return bool(self.circumstances.servers.list_others(outage))
+        return outage.chance <= UNUSUAL_CHANCE and bool(
+            self.circumstances.servers.list_others(outage)
+        )
 
     def _find_open_outages(self) -> Iterator[Outage]:
         """Yield the kinds and nodes that have not worked since healing, or have stopped again."""
@@ -198,11 +197,11 @@ class Checklist:
                 failing_everywhere.add(kind)
             # A whole node is singled out only if other nodes serve what fails there.
             is_whole_node = kind is None
-            if not is_whole_node or self._do_others_serve(outage):
+            if not is_whole_node or self.circumstances.servers.list_others(outage):
                 yield outage
 
     def _find_open_outage(self, kind: str | None, node: str | None) -> Outage | None:
-        """Return the unusual failures of a kind at a node since its last success, if any."""
+        """Return the failures of a kind at a node since its last success, if any."""
         service = self.service
         attempts = service.select(kind, node) & service.has_ended
         # The system as a whole has not recovered if it only gives refusals such as "the lock is
@@ -211,15 +210,17 @@ class Checklist:
         # system gives too; `shows_service` leaves out refusals to hand out something.
         successes = attempts & (service.shows_service if node is None else service.is_proper_reply)
 
-        if not successes.any():
+        if not (successes.any() or self._is_untested_peer(kind, node)):
             return None  # what never worked need not recover
 
         # A success in the final phase, with all nodes back, lets the item pass. Later failures are
         # judged key by key.
-        if service.started_ns[successes].max() >= max(service.final_start_ns, service.rejoined_ns):
+        if service.started_ns[successes].max(initial=0) >= max(
+            service.final_start_ns, service.rejoined_ns
+        ):
             return None
 
-        worked_ns = int(service.ended_ns[successes].max())
+        worked_ns = int(service.ended_ns[successes].max(initial=0))
         failed = attempts & (service.started_ns >= max(worked_ns, service.healed_ns))
         if node is not None:
             failed &= ~self._reads_of_unreadable_keys
@@ -228,11 +229,18 @@ class Checklist:
             return None
 
         chance = service.estimate_chance(len(rows), successes, attempts & ~successes, worked_ns)
-        outage = service.build_open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
-        # The load may happen to end with a few conflicts. They need no retry if the kind has worked
-        # since healing.
-        is_usual = outage.is_relapse and chance > UNUSUAL_CHANCE and not service.is_final[rows[-1]]
-        return None if is_usual else outage
+        return service.build_open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
+
+    def _is_untested_peer(self, kind: str | None, node: str | None) -> bool:
+        """Return whether a node got no such operation before the faults, and several others serve.
+
+        Then the system has no single primary, so nothing suggests that this node may refuse.
+        """
+        service = self.service
+        in_load = service.select(kind, None) & ~service.is_final
+        was_asked = (service.select(kind, node) & service.is_before_faults).any()
+        has_peers = kind is not None and len(service.find_serving_nodes(kind)) > 1
+        return bool(service.had_faults and in_load.any() and has_peers and not was_asked)
 
     @cached_property
     def _reads_of_unreadable_keys(self) -> Booleans:

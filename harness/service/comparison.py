@@ -75,9 +75,7 @@ class Comparison:
     def chance(self) -> float:
         """The p-value of Fisher's exact test, which is `estimate_chance` with one answer fewer."""
         failures, attempts = self.baseline
-        if failures == attempts:
-            return 1.0
-        return estimate_chance(self.sample, Tally(failures, attempts - 1))
+        return estimate_chance(self.sample, Tally(failures, max(failures, attempts - 1)))
 
     def _allow(self, new_share: float) -> float:
         """Return the share of failures if each request met the usual ones twice, and some new ones.
@@ -184,7 +182,7 @@ class Comparer:
         """Yield the worst comparison of each sample that rules out a valid verdict."""
         service = self._service
         for period in service.quiet_periods[1:]:
-            if self._find_end_ns(period) > period.from_ns + service.bound_ns:
+            if min(period.until_ns, service.final_start_ns) > period.from_ns + service.bound_ns:
                 comparisons = self.compare(self._select_late_load(period))
                 clearly_worse = [found for found in comparisons if found.is_clearly_worse]
                 yield from self._describe_worst(clearly_worse, period, period.from_ns)
@@ -197,9 +195,6 @@ class Comparer:
                 worse, service.quiet_periods[-1], record.first_sample_ns
             )
 
-    def _find_end_ns(self, period: QuietPeriod) -> int:
-        return min(period.until_ns, self._service.final_start_ns)
-
     def _select_late_load(self, period: QuietPeriod) -> Integers:
         """Return the operations of the load after the recovery bound, without one disturbance.
 
@@ -209,7 +204,7 @@ class Comparer:
         service = self._service
         bound_ns = service.bound_ns
         due_ns = period.from_ns + bound_ns
-        rows = self.select(due_ns, self._find_end_ns(period))
+        rows = self.select(due_ns, min(period.until_ns, service.final_start_ns))
         failures_ns = np.sort(service.started_ns[rows[self.has_failed[rows]]])
         last_part = self.select(due_ns - LAST_PART * bound_ns, due_ns)
         if not len(failures_ns) or any(found.is_worse for found in self.compare(last_part)):

@@ -29,7 +29,7 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.effects import Effect
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import nodes_hit
-from splitbrain.core.history import FAIL_CODE, INFO_CODE
+from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.value import canonical
 from splitbrain.service.comparison import FALSE_ALARMS
@@ -43,6 +43,12 @@ ENDED_EARLY = "the run could not go on trying for the recovery bound"
 _DECLARE_REFUSALS = (
     "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
     'operation, as in `Function(name="{kind}", writes=True)`'
+)
+_WELL_OPERATIONS = 200
+"""So many answers in a row show that the system was well."""
+_HASTE = (
+    "that began only when splitbrain sent requests faster than the load: if the system has a "
+    "quota, raise it, or let the client wait"
 )
 _DAEMON_EXITED = (
     "a daemon exited during the run, which may be the cause: see its log; if it exits by design, "
@@ -64,7 +70,7 @@ def guess_cause(run: Circumstances, outage: Outage) -> str | None:
             "a fault had damaged its files: if a node may stop serving then, declare "
             "`stops_on_corruption = True`"
         )
-    if outage.keys is not None and nodes.damaged:
+    if nodes.damaged and (outage.keys is not None or outage.shares is not None):
         return "a fault had damaged files, which may have been the only copy"
 
     # After the last fault the run starts a daemon again, so an earlier exit explains nothing there.
@@ -91,7 +97,17 @@ def find_doubt_of_share(run: Circumstances, outage: Outage) -> str | None:
         )
     if run.has_raised[outage.rows].all():
         return _CLIENT_RAISED
-    return "a fault had damaged files" if run.nodes.damaged else _doubt_disks(service)
+    return _doubt_haste(service, outage) or _doubt_disks(service)
+
+
+def _doubt_haste(service: Service, outage: Outage) -> str | None:
+    """Return a doubt if all was well until the first sample, which is faster than the load."""
+    sample_ns = service.final_record.first_sample_ns or NEVER
+    is_earlier = (service.started_ns >= service.rejoined_ns) & (service.started_ns < sample_ns)
+    were_answered = service.is_proper_reply[is_earlier][-_WELL_OPERATIONS:]
+    return (
+        _HASTE if sample_ns <= outage.from_ns and were_answered.sum() == _WELL_OPERATIONS else None
+    )
 
 
 def find_doubt(run: Circumstances, outage: Outage) -> str | None:
@@ -245,7 +261,7 @@ def _was_restarted(service: Service, node: str, from_ns: int, until_ns: int) -> 
 
 def _doubt_lock(service: Service, outage: Outage) -> str | None:
     """Return why the refusal of a released lock proves nothing, or None."""
-    if (service.history.outcome[outage.rows] == INFO_CODE).any():
+    if service.has_unknown_outcome[outage.rows].any():
         return "a retry with an unknown outcome may hold the lock: raise --operation-timeout"
 
     lease_s = Facts(service.evidence.facts).lock_lease_s
@@ -261,6 +277,10 @@ def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
         return doubt
     if service.is_unsettled_but_serving:
         return None  # the system itself says that something is wrong
+    # If nothing else was served either, the key is not the cause. A quota may be used up.
+    other_answers = service.is_proper_reply[outage.rows[len(outage.rows) // 2] : outage.rows[-1]]
+    if not other_answers.any() and (doubt := _doubt_haste(service, outage)):
+        return doubt
     # The reads are refused, and some operation on this key may have removed it.
     if run.refusals.may_be_removed(outage):
         return "the key may have been deleted: return `Ok(None)` for such a key"

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import NamedTuple
 
 import numpy as np
@@ -163,7 +163,7 @@ class Service:
         self.has_ended = history.end_ns.present
         self.meanings = Meanings.of(evidence.facts)
         self.final_record = FinalRecord.from_facts(evidence.facts)
-        self._serving_nodes: dict[str, Sequence[str]] = {}
+        self.find_serving_nodes = cache(self._find_serving_nodes)
 
     # Periods and phases.
 
@@ -318,17 +318,6 @@ class Service:
         """Return operations with those of each key together, and otherwise in the same order."""
         return rows[np.argsort(self.key_codes[rows], kind="stable")]
 
-    def find_on_key(self, reduce: np.ufunc, times_ns: Integers, among: Booleans) -> Integers:
-        """Return for each operation the earliest or latest time of some operations on its key.
-
-        reduce: `np.minimum` or `np.maximum`. If the key has no such operation, the time is `NEVER`
-            for the first, and 0 for the second.
-        """
-        keys, key_indexes = np.unique(self.key_codes, return_inverse=True)
-        by_key = np.full(len(keys), NEVER if reduce is np.minimum else 0, np.int64)
-        reduce.at(by_key, key_indexes[among], times_ns[among])
-        return by_key[key_indexes]
-
     def select(self, kind: str | None, node: str | None) -> Booleans:
         """Return the operations of a kind at a node; None stands for all."""
         is_kind = np.ones(len(self.history), np.bool_) if kind is None else self.kind_masks[kind]
@@ -382,12 +371,18 @@ class Service:
 
     @cached_property
     def is_before_faults(self) -> Booleans:
-        """The operations of the load from its first answer, after any election, until a fault."""
+        """The operations of the load until the first fault, without those that met the start.
+
+        They count from the first answer of their node, or if it gave none, of any node.
+        """
         period = self.quiet_periods[0]
         is_early = self.has_ended & (self.started_ns >= period.from_ns) & ~self.is_final
         is_early &= self.ended_ns <= period.until_ns
-        first_answer_ns = self.started_ns[is_early & self.is_proper_reply].min(initial=NEVER)
-        is_before_faults: Booleans = is_early & (self.started_ns >= first_answer_ns)
+        first_ns = find_by_group(
+            self.node_indexes, np.minimum, self.started_ns, is_early & self.is_proper_reply
+        )
+        from_ns = np.where(first_ns == NEVER, first_ns.min(initial=NEVER), first_ns)
+        is_before_faults: Booleans = is_early & (self.started_ns >= from_ns)
         return is_before_faults
 
     @property
@@ -396,14 +391,10 @@ class Service:
         started_ns = self.started_ns[self.is_before_faults]
         return int(np.ptp(started_ns)) // len(started_ns) if len(started_ns) else 0
 
-    def find_serving_nodes(self, kind: str) -> Sequence[str]:
+    def _find_serving_nodes(self, kind: str) -> Sequence[str]:
         """Return the nodes at which a kind has succeeded in the final phase."""
-        if kind not in self._serving_nodes:
-            served = self.kind_masks[kind] & self.is_proper_reply & self.is_final
-            self._serving_nodes[kind] = [
-                node for node, at_node in self.node_masks.items() if at_node[served].any()
-            ]
-        return self._serving_nodes[kind]
+        served = self.kind_masks[kind] & self.is_proper_reply & self.is_final
+        return [node for node, at_node in self.node_masks.items() if at_node[served].any()]
 
     def measure_usual_failure_share(self, kind: str | None, *, at_serving_nodes: bool) -> float:
         """Return the share of a kind's operations that failed on the healthy system.
@@ -743,6 +734,21 @@ def _find_constant_slices(first: Integers, second: Integers) -> tuple[Integers, 
     changes = (first[1:] != first[:-1]) | (second[1:] != second[:-1])
     boundaries = np.flatnonzero(changes) + 1
     return np.append(0, boundaries), np.append(boundaries, len(first))
+
+
+def find_by_group(
+    groups: Integers, reduce: np.ufunc, times_ns: Integers, among: Booleans
+) -> Integers:
+    """Return for each operation the earliest or latest time of some operations of its group.
+
+    groups: a column such as `key_codes`.
+    reduce: `np.minimum` or `np.maximum`. If a group has no such operation, the time is `NEVER` for
+        the first, and 0 for the second.
+    """
+    distinct, indexes = np.unique(groups, return_inverse=True)
+    by_group = np.full(len(distinct), NEVER if reduce is np.minimum else 0, np.int64)
+    reduce.at(by_group, indexes[among], times_ns[among])
+    return by_group[indexes]
 
 
 def keep_last_of_each(rows: Integers, column: Integers) -> Integers:

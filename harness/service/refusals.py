@@ -32,7 +32,7 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.operation import Function
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import NEVER, Outage, Service, keep_last_of_each
+from splitbrain.service.model import NEVER, Outage, Service, find_by_group, keep_last_of_each
 
 
 class Refusals:
@@ -127,7 +127,9 @@ class Refusals:
         refusals = is_kind & service.is_ok & ~service.history.took_effect & service.met_no_fault
         grants = is_kind & service.history.took_effect
 
-        first_refusal_ns = service.find_on_key(np.minimum, service.ended_ns, among=refusals)
+        first_refusal_ns = find_by_group(
+            service.key_codes, np.minimum, service.ended_ns, among=refusals
+        )
         return bool((grants & (service.started_ns > first_refusal_ns)).any())
 
     @cached_property
@@ -159,9 +161,11 @@ class Refusals:
         # A removal with an unknown outcome may take effect at any time.
         applied_by_ns = np.where(service.has_unknown_outcome, NEVER, service.ended_ns)
         may_have_removed = is_removal & (history.took_effect | service.has_unknown_outcome)
-        removed_ns = service.find_on_key(np.maximum, applied_by_ns, among=may_have_removed)
-        written_ns = service.find_on_key(
-            np.maximum, service.started_ns, among=is_write & history.took_effect
+        removed_ns = find_by_group(
+            service.key_codes, np.maximum, applied_by_ns, among=may_have_removed
+        )
+        written_ns = find_by_group(
+            service.key_codes, np.maximum, service.started_ns, among=is_write & history.took_effect
         )
         return self.on_removed_keys & (removed_ns > written_ns)
 

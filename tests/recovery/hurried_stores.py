@@ -20,6 +20,21 @@ class RateLimited(Healthy):
         return super()._perform(now_ns, node, session, f, key, argument)
 
 
+class Quota(Healthy):
+    """It takes `amount` requests in each period of 20 s."""
+
+    period = None
+
+    def _perform(self, now_ns, node, session, f, key, argument):
+        self.began_ns = getattr(self, "began_ns", now_ns)
+        period = (now_ns - self.began_ns) // 20e9
+        self.count = self.count + 1 if period == self.period else 1
+        self.period = period
+        if self.count > self.amount:
+            return {"refused": "quota used up"}
+        return super()._perform(now_ns, node, session, f, key, argument)
+
+
 class Flaky(Healthy):
     """The share `amount` of all requests gets an error."""
 

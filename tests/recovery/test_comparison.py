@@ -123,6 +123,25 @@ def test_nodes_are_compared_by_rank_and_not_by_name():
     ).valid
 
 
+def test_a_node_that_started_late_does_not_lower_the_bar():
+    def fails(node, at_s, number):
+        return node == "n3" and (at_s < 15 or every(3, 20)(node, at_s, number))
+
+    assert judge(fails).status == "invalid"
+
+
+@pytest.mark.parametrize(("serving", "status"), [(["n1"], "valid"), (["n1", "n2"], "unknown")])
+def test_a_node_that_nobody_had_asked_must_serve_if_there_is_no_single_primary(serving, status):
+    operations = [op(at_s, f="write") for at_s in range(5)]
+    for at_s, node in itertools.product(range(30, 50), NODES):
+        operations.append(op(at_s, "ok" if node in serving else "fail", f="write", node=node))
+    facts = {RETRIES_FACT: {"timeout_s": 1.0}}
+    run = timed_run(operations, [KILL], {"main": 0, "final": 30, "retry": 30}, facts=facts)
+    verdict = Recovery(BOUND_S).check(run)
+    assert verdict.status == status
+    assert all("`followers_refuse = True`" in reason for reason in verdict.reasons)
+
+
 def test_usual_refusals_hide_no_new_errors():
     operations = [
         op(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from recovery import hurried_stores
@@ -13,7 +14,7 @@ from recovery.order_store import CUT, plan_for
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.controller.final.sampler import SIZE
-from splitbrain.core.fault import Schedule
+from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.verdict import valid
 from splitbrain.pytest_plugin.results import Checked
 from splitbrain.report.null_monitor import NullMonitor
@@ -50,7 +51,7 @@ def test_the_history_that_a_test_gets_ends_before_the_sample():
 
 def test_a_short_load_gets_a_small_sample():
     run = simulate(plan_of("Healthy", "set", rate_hz=5.0, schedule=CUT))
-    assert 0 < max(count_sampled(run).values()) <= 15
+    assert count_sampled(run)["add", "n1"] == SIZE // 3
 
 
 def test_a_run_without_faults_or_failures_gets_none():
@@ -66,6 +67,17 @@ def test_a_rate_limit_above_the_load_is_no_defect(workload):
     run = simulate(plan_of("RateLimited", workload, 200.0, schedule=CUT, parameters=parameters))
     assert run.verdicts["recovery"].valid, run.explanation
     assert any(op.error == "slow down" for op in run.evidence.history)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("lacking", [20, 400], ids=["in the last reads", "in the sample"])
+def test_a_quota_that_the_final_phase_uses_up_is_no_anomaly(lacking):
+    cut = Schedule((Fault(id="cut", kind="partition", start=At(2), duration_s=1, target="one"),))
+    plan_with = partial(plan_of, "Quota", "register", time_limit_s=9.0, schedule=cut)
+    needed = len(simulate(plan_with(1e6)).evidence.history)
+    run = simulate(plan_with(float(needed - lacking)))
+    assert run.status == "unknown"
+    assert "faster than the load" in run.verdicts["recovery"].reasons[0]
 
 
 @pytest.mark.thorough

@@ -105,12 +105,12 @@ class Sampler:
 def choose_sizes(service: Service) -> Mapping[str, int]:
     """Return the size of the first sample at each node, for the kinds that need one.
 
-    No node gets more of a kind than the whole load has sent, so a test of five steps stays short.
+    A short load, such as a test of five steps, gets a sample of down to a third of `SIZE`.
     Without faults there is nothing to compare, and a sample only retries the keys that have failed.
     """
     is_load = ~service.is_final & (service.started_ns >= service.quiet_periods[0].from_ns)
     return {
-        kind: min(SIZE, int(is_load[is_kind].sum()))
+        kind: min(SIZE, max(SIZE // 3, int(is_load[is_kind].sum())))
         for kind, is_kind in list_kinds_to_retry(service)
         if is_load[is_kind].any() and (service.had_faults or service.shows_outage[is_kind].any())
     }
