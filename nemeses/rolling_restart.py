@@ -128,7 +128,7 @@ class RollingRestart(NodeFault[RollingParameters]):
 
 
 def raise_if_interrupted() -> None:
-    """Give a fault up after Ctrl-C, since going through all nodes may take minutes."""
+    """Abandon a fault after Ctrl-C, since going through all nodes may take minutes."""
     if supervision().is_interrupted():
         raise InterruptedRunError("the run was interrupted")
 

@@ -214,7 +214,7 @@ class ClientSteps:
         return Answer("the load went on")
 
     def restart_recovery_bound(self) -> None:
-        """Give the system its time to recover from now on, since the test has only now let it."""
+        """Let the recovery bound count from now: the test has only now allowed a recovery."""
         self.held_until_ns.append(self.pacer.scheduler.now_ns())
 
     def begin_objectives(self, step: BeginObjectives, line: SourceLine) -> Waiting[Answer]:

@@ -145,7 +145,7 @@ class Connection:
         return answer
 
     def warn(self, text: str) -> None:
-        """Give the run a warning about the test's current line, unless it has it already."""
+        """Send the run a warning about the test's current line, unless it has it already."""
         warning = (find_calling_line(), text)
         if self.is_usable and warning not in self._warnings:
             self._warnings.add(warning)
