@@ -49,5 +49,5 @@ def test_mistakes_are_explained(mistake, message):
 
 def test_a_stored_run_is_judged(splitbrain):
     run = splitbrain.run(bug="stale-read", cluster="sim")
-    assert [*load_evidence(run.result.path).history] == [*run.result.evidence.history]
+    assert [*load_evidence(run.result.path).history] == [*run.history]
     assert judge(str(run.result.path), "linearizable").status == "invalid"
