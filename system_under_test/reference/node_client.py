@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 
 from splitbrain.core.client import (
     Answer,
@@ -128,6 +128,15 @@ class NodeClient:
         return Connection.to(self.addresses[node], self.port, deadline_s)
 
 
+@cache
+def _draw_admin_token() -> str:
+    """Return one secret for all systems of this process.
+
+    An upgrade installs the nodes through a second system, but the first one goes on asking them.
+    """
+    return secrets.token_hex(16)
+
+
 class AsksNodes:
     """The part of a system that sends admin requests to its nodes.
 
@@ -140,11 +149,11 @@ class AsksNodes:
 
     @cached_property
     def admin_token(self) -> str:
-        """A random secret of this run, which real nodes require with each admin request.
+        """A random secret, which real nodes require with each admin request.
 
         Without it, any other program that can reach a node could send such requests.
         """
-        return secrets.token_hex(16)
+        return _draw_admin_token()
 
     def ask_by(self, ask: AskAll) -> None:
         """Use another transport for admin requests."""

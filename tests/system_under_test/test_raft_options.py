@@ -56,3 +56,7 @@ def test_a_lease_needs_compatible_options_at_all_nodes(own: dict[str, Any]) -> N
         system.configuration("n3", topology)
     same = RaftSystem(reads="lease", nodes={"n2": {"election_ms": [400, 3000]}})
     assert same.configuration("n2", topology)["election_ms"] == [400, 3000]
+
+
+def test_nodes_with_the_options_of_an_upgrade_still_answer_the_first_system():
+    assert RaftSystem(pre_vote=False).admin_token == RaftSystem().admin_token
