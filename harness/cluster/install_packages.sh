@@ -146,7 +146,8 @@ if ! apt -s; then
     apt -s || refused
 fi
 fresh=$(sed -n 's/^Inst \([^ ]*\) [^[].*/\1/p' "$log") # not those that are brought up to date
-apt --assume-no || true # it says how large all is
+# This tells the size. --assume-no would install packages that need no others, and start them.
+apt -y --print-uris || true
 size=$(sed -n 's/^After this operation, \(.*\) of additional disk space will be used\.$/\1/p' "$log")
 echo "packages: ${as_root:-apt-get} installs $missing${size:+, $size with what they need}"
 

@@ -96,19 +96,27 @@ def test_script_reports_installed_packages_and_rejects_options():
         run_script(SCRIPT, ("--purge",), lines.append)
 
 
-@pytest.mark.skipif(shutil.which("apt-get") is None, reason="this is no Debian")
-@pytest.mark.parametrize("wanted", ["our-db", "their-db-"])  # to apt the second means: remove it
-def test_no_package_is_removed(tmp_path, monkeypatch, wanted):
-    """The real apt-get decides, but it only simulates, and knows only two invented packages."""
-    for folder in ("bin", "lists", "etc/apt/apt.conf.d"):
+ENTRY = "Package: {}\nVersion: 1\nArchitecture: all\n{}\n".format
+
+
+@pytest.fixture
+def private_apt(tmp_path, monkeypatch):
+    """The real apt-get in a folder where their-db is installed and our-db conflicts with it.
+
+    It changes nothing: its dpkg only appends its arguments to the file that is returned.
+    """
+    if shutil.which("apt-get") is None:
+        pytest.skip("this is no Debian")
+    for folder in ("bin", "archives/partial", "etc/apt/apt.conf.d", "var/log/apt", "var/lib/apt"):
         (tmp_path / folder).mkdir(parents=True)
-    entry = "Package: {}\nVersion: 1\nArchitecture: all\n{}\n".format
-    apt = f"APT_CONFIG={tmp_path}/config {shutil.which('apt-get')} -s --with-source Packages"
+    apt = f"APT_CONFIG={tmp_path}/config {shutil.which('apt-get')} --with-source Packages"
     files = {
-        "status": entry("their-db", "Status: install ok installed"),
-        "Packages": entry("our-db", "Conflicts: their-db\nFilename: our.deb\nSize: 1"),
-        "config": f'Dir "{tmp_path}"; Dir::Cache ""; Dir::State::status "{tmp_path}/status";',
+        "status": ENTRY("their-db", "Status: install ok installed"),
+        "Packages": ENTRY("our-db", "Conflicts: their-db\nFilename: our.deb\nSize: 1"),
+        "config": f'Dir "{tmp_path}"; Dir::Cache "{tmp_path}"; Debug::NoLocking "true";'
+        f'Dir::State::status "{tmp_path}/status"; Dir::Bin::dpkg "{tmp_path}/bin/dpkg";',
         "bin/apt-get": f'#!/bin/sh\ncase "$*" in *update) ;; *) {apt} "$@" ;; esac',
+        "bin/dpkg": f'#!/bin/sh\necho "$*" >>{tmp_path}/dpkg-calls',
         "bin/id": "#!/bin/sh\necho 1000",
         "bin/sudo": '#!/bin/sh\n[ "$1" != env ] || exec "$@"',
     }
@@ -117,8 +125,28 @@ def test_no_package_is_removed(tmp_path, monkeypatch, wanted):
         (tmp_path / name).chmod(0o755)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    return tmp_path / "dpkg-calls"
+
+
+@pytest.mark.usefixtures("private_apt")
+@pytest.mark.parametrize("wanted", ["our-db", "their-db-"])  # to apt the second means: remove it
+def test_no_package_is_removed(wanted):
     with pytest.raises(SetupError, match=f"installing {wanted} would remove their-db, so nothing"):
         run_script(SCRIPT, (wanted,), print)
+
+
+def test_asking_for_the_size_installs_nothing(private_apt, tmp_path):
+    """apt needs no consent for packages that are all named, and their services would start."""
+    (tmp_path / "lone/DEBIAN").mkdir(parents=True)
+    (tmp_path / "lone/DEBIAN").chmod(0o755)
+    fields = "Installed-Size: 7\nMaintainer: nobody\nDescription: needs no other package"
+    (tmp_path / "lone/DEBIAN/control").write_text(ENTRY("lone-db", fields))
+    subprocess.run(("dpkg-deb", "--build", "lone", "lone-db.deb"), check=True, capture_output=True)
+
+    lines = []
+    run_script(SCRIPT, ("--files", str(tmp_path), "lone-db"), lines.append)
+    assert "installs lone-db, 7168 B with what they need" in lines[0]
+    assert private_apt.read_text().count("--unpack") == 1
 
 
 def test_system_packages_must_be_package_names():
