@@ -45,7 +45,7 @@ def test_partitions(splitbrain, count):
 """
 BLOCKS = {
     "": "contextlib.nullcontext()",
-    " in `require` blocks": "cluster.require(max_outage_s=60)",
+    " in `require` blocks": "cluster.require(max_outage_s=5)",
 }
 MANY = 100
 SIMULATED = "--splitbrain-cluster=sim"
