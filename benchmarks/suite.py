@@ -35,7 +35,7 @@ import contextlib, pytest
 
 @pytest.mark.parametrize("count", [1, 20, 400])  # the first one pays for the imports
 def test_partitions(splitbrain, count):
-    with splitbrain.start(system="raft", nodes=3, rate=5) as cluster:
+    with splitbrain.start(system="raft", nodes=3, rate=20) as cluster:
         for _ in range(count):
             with {block}:
                 fault = cluster.partition(cluster.others(cluster.leader())[0])
