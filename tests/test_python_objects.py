@@ -202,6 +202,7 @@ def test_a_file_with_relative_imports_gets_advice_that_works(tmp_path, monkeypat
     assert catalog.checker("box_office.faults.own:Stats", {}).name == "stats"
 
 
+@pytest.mark.thorough
 def test_a_nemesis_knows_the_address_of_each_node(runner):
     seen = {}
 

@@ -341,6 +341,7 @@ def test_an_installed_checker_runs_only_if_it_is_named():
     assert not prepared.warnings
 
 
+@pytest.mark.thorough
 def test_a_hunt_keeps_a_users_checker_that_has_a_builtin_name_and_a_time_limit(name_of):
     class Mine(Checker):
         name = "linearizable"

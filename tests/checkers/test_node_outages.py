@@ -95,6 +95,7 @@ def by_definition(outcomes, faulty):
     return status, warns and status != "invalid", found
 
 
+@pytest.mark.thorough
 def test_outages_of_a_node_equal_those_of_the_definition():
     seen = set()
     for seed in range(scaled(600)):

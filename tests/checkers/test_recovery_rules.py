@@ -44,6 +44,7 @@ def by_definition(rows):
     return status, recovery, within, late, (late if stays_down else within)[:3]
 
 
+@pytest.mark.thorough
 def test_recovery_equals_its_definition():
     seen = set()
     for seed in range(scaled(2000)):

@@ -32,6 +32,7 @@ SHORT = Plan(
 )
 
 
+@pytest.mark.thorough
 def test_a_run_with_too_few_operations_during_faults_goes_on_until_it_has_enough():
     before, after = simulate(SHORT), simulate(replace(SHORT, overtime=True))
     assert before.status is Status.UNKNOWN

@@ -64,6 +64,7 @@ def test_earlier_plans_and_given_schedules_keep_their_times(change):
     assert outcome(simulate(replace(BROKEN, **change))) == ([], False)
 
 
+@pytest.mark.thorough
 def test_a_scenario_keeps_a_leader_away_that_nobody_replaces():
     steps = Inject("it", "kill", "leader"), AwaitFault("it", 3), AwaitFailover("it", 2, 1)
     run = simulate(replace(BROKEN, scenarios=(Scenario("leader", steps),)))

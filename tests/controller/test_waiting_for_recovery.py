@@ -67,6 +67,7 @@ HUNTS = {
 }
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("illness", ["read-only", "down"])
 @pytest.mark.parametrize("hunt", HUNTS)
 def test_a_hunt_does_not_cure_an_outage(hunt, illness):

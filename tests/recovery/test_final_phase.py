@@ -131,6 +131,7 @@ def test_a_backlog_may_drain_for_longer_than_the_bound(store):
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("store", ["Backlog", "ReportedBacklog"])
 def test_a_backlog_that_is_still_draining_at_the_end_is_no_loss(store):
     run = run_of(store, "Orders", 20 * BOUND_S)
@@ -158,6 +159,7 @@ def test_the_wait_for_a_system_to_settle_is_no_outage(busy_s, status):
         assert "settle_limit_s" in changes_to_try(run)[0]
 
 
+@pytest.mark.thorough
 def test_answers_that_always_differ_prove_no_loss():
     run = run_of("ForgetfulWithStamps", "Orders")
     assert run.status == "unknown"
@@ -167,6 +169,7 @@ def test_answers_that_always_differ_prove_no_loss():
 # Retries.
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("workload", [*BUILT_IN, "queue", "mutex", "Orders", "Shop"])
 def test_a_healthy_run_pays_less_than_the_bound(workload):
     run = run_of("Healthy", workload)
@@ -248,6 +251,7 @@ def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal, status):
     assert run.verdicts["recovery"].status == status, why(run)
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("store", "workload"),
     [

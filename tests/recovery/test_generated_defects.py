@@ -33,18 +33,21 @@ def status_of(case: Case, *, is_compared: bool = False) -> Status:
     return result.status
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("workload", KINDS)
 def test_the_store_is_valid_without_a_defect(workload):
     case = Case(workload=workload, defect=Defect(symptom="error", duration_s=0.0))
     assert simulate(case.plan()).status is Status.VALID
 
 
+@pytest.mark.thorough
 @sample(scaled(40))
 @given(LASTING)
 def test_a_lasting_defect_is_never_valid(case):
     assert status_of(case) is not Status.VALID
 
 
+@pytest.mark.thorough
 def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
     statuses = {}
 
@@ -59,6 +62,7 @@ def test_a_brief_defect_is_never_invalid_and_nearly_always_valid():
     assert len(unknown) <= math.ceil(len(statuses) / 20), unknown
 
 
+@pytest.mark.thorough
 @sample(scaled(20))
 @given(twins())
 def test_names_wordings_idle_roles_and_rates_change_no_verdict(pair):

@@ -13,6 +13,7 @@ from splitbrain.pytest_plugin import Runner
 from splitbrain.service.absences import AbsenceWatch, find_current_absence
 
 
+@pytest.mark.thorough
 def test_four_times_the_partitions_take_four_times_the_work(tmp_path, monkeypatch):
     looks = []
     effects = FaultLife.effects.fget
@@ -53,6 +54,7 @@ def draw_events(rng, nodes):
         )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("holds_after_faults", [True, False])
 def test_watch_agrees_with_the_whole_history(holds_after_faults):
     nodes = ("n1", "n2", "n3")

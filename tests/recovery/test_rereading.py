@@ -145,6 +145,7 @@ def test_a_checker_that_rejects_each_read_gets_no_more_anomalies_and_no_long_wai
     assert measure_final_phase_s(run) < BOUND_S * 0.75
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("cites", [True, False])
 @pytest.mark.parametrize("shape", LOSSES)
 def test_data_that_appears_just_before_the_bound_is_found(shape, cites):
@@ -161,6 +162,7 @@ def test_only_a_repetition_at_the_same_node_shows_that_each_round_is_judged(node
     assert {*find_unmendable_names(checker, run)} == names
 
 
+@pytest.mark.thorough
 def test_a_checker_that_declares_its_reliance_always_gets_the_bound():
     assert run_of("SlowToLoad", BOUND_S - 0.2, shape="each audit that lacks", relies=True).valid
     run = run_of("Healthy", schedule=CUT, shape="an order", relies=True)

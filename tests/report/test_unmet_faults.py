@@ -20,6 +20,7 @@ from splitbrain.hunt.run_warnings import RunWarnings
 WHY = "no message between nodes was affected"
 
 
+@pytest.mark.thorough
 def test_a_partition_of_nodes_that_never_talk_is_not_met(tmp_path: Path, capsys):
     words = ["run", "--system", f"{order_store.__file__}:Healthy", "--cluster", "sim"]
     words += ["--nodes", "3", "--nemesis", "partition", "--time-limit", "4", "--rate", "50"]

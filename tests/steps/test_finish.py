@@ -16,6 +16,7 @@ def read_stale_value(cluster):
         return cluster.client(old).read("k").result
 
 
+@pytest.mark.thorough
 def test_an_anomaly_before_finish_counts(start):
     with start(bug="stale-read", load=False, expect="stale-read") as cluster:
         assert read_stale_value(cluster) == 1
@@ -38,6 +39,7 @@ def test_steps_after_finish_work_and_are_shown_but_not_judged(start, runner):
     assert len(replayed.result.plan.script.calls) == len(result.plan.script.calls)
 
 
+@pytest.mark.thorough
 def test_finish_ends_the_blocks_around_it_and_time_goes_on(start):
     with start() as cluster:
         with (

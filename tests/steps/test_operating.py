@@ -93,6 +93,7 @@ def test_files_and_changes_of_a_stored_test_need_trust():
         ]
 
 
+@pytest.mark.thorough
 def test_a_node_stopped_for_good_is_neither_started_nor_accused(splitbrain):
     with splitbrain.start(system="raft", nodes=3, cluster="sim") as cluster:
         cluster.stop("n3", for_good=True).heal()
@@ -114,6 +115,7 @@ def test_a_lost_majority_is_not_accused(splitbrain):
     assert not cluster.result.anomalies
 
 
+@pytest.mark.thorough
 def test_start_ends_the_faults_of_only_its_nodes(splitbrain):
     with splitbrain.start(system="raft", nodes=3, cluster="sim", load=False) as cluster:
         cluster.stop("n1", for_good=True)

@@ -193,6 +193,7 @@ def list_outcomes(output):
     return re.findall(r"^test_it.py::(?:\w+::)?test_(\w+ [A-Z]+)", output, re.MULTILINE)
 
 
+@pytest.mark.thorough
 def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + SHARING)
     outcomes = re.findall(r"^test_it.py::test_([a-z]+)\S* ([A-Z]+)", output, re.MULTILINE)
@@ -205,6 +206,7 @@ def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_pat
     assert "3 faults" in output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["plain", "xdist"])
 def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
     repeat = ("--splitbrain-seed", "5", "--splitbrain-repeat", "4", "--splitbrain-store", "store")
@@ -218,21 +220,25 @@ def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
     assert "2 failed, 7 passed" in output
 
 
+@pytest.mark.thorough
 def test_a_fixture_with_the_runner_of_one_test_is_told_which_to_use(tmp_path):
     assert "use splitbrain_class, splitbrain_module" in run_pytest(tmp_path, WRONG_SCOPE)
 
 
+@pytest.mark.thorough
 def test_a_test_that_asks_for_its_cluster_by_name_has_its_load_and_its_verdict(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + BY_NAME)
     expected = ["first PASSED", "load PASSED", "culprit FAILED", "next PASSED"]
     assert list_outcomes(output) == expected, output
 
 
+@pytest.mark.thorough
 def test_the_fault_of_a_teardown_that_fails_does_not_reach_the_next_test(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + FAILING_TEARDOWN)
     assert list_outcomes(output) == ["first PASSED", "first ERROR", "next PASSED"], output
 
 
+@pytest.mark.thorough
 def test_fixtures_clean_up_quietly_after_a_test_has_ended_their_cluster(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + CLEANUPS)
     lost = ["loses_its_teardown PASSED", "loses_its_teardown ERROR"]
@@ -240,6 +246,7 @@ def test_fixtures_clean_up_quietly_after_a_test_has_ended_their_cluster(tmp_path
     assert "ended with test_loses_its_teardown (the test has called finish())" in output
 
 
+@pytest.mark.thorough
 def test_no_test_passes_without_the_fault_that_its_fixture_holds(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + FAULT_OF_A_CLASS)
     expected = ["first PASSED", "second FAILED", "third PASSED", "fourth PASSED"]
@@ -247,6 +254,7 @@ def test_no_test_passes_without_the_fault_that_its_fixture_holds(tmp_path):
     assert "kill-1 of `one_down` ended with an earlier test" in output
 
 
+@pytest.mark.thorough
 def test_a_fixture_may_keep_a_node_down_until_its_teardown(tmp_path):
     output = run_pytest(tmp_path, FIXTURE + STOPPING_FIXTURE)
     assert list_outcomes(output) == ["first PASSED", "second PASSED", "third PASSED"], output

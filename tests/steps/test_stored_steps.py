@@ -51,6 +51,7 @@ def stale(tmp_path_factory):
     return cluster.result
 
 
+@pytest.mark.thorough
 def test_the_story_and_the_page_show_the_lines_of_the_test(stale):
     first = read_from_deposed_leader.__code__.co_firstlineno
     story = " ".join(stale.explanation.split())
@@ -84,6 +85,7 @@ def test_the_chart_includes_the_faults_before_the_first_operation(stale, browser
     assert view["min"] < faults[0]["from"] <= faults[-1]["from"] < first_us
 
 
+@pytest.mark.thorough
 def test_a_replay_is_the_same_run(stale, runner):
     assert runner.run(replay=stale.result.path).result.trace_hash == stale.result.trace_hash
 

@@ -113,6 +113,7 @@ def test_anomalies_that_are_alike_share_a_card(skewed):
     assert "<h3>G2-item (5 examples) " in text
 
 
+@pytest.mark.thorough
 def test_a_terminal_draws_the_cycle_too(skewed, capsys):
     show_result(Console(width=100), skewed)
     printed = capsys.readouterr().out
