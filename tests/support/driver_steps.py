@@ -68,7 +68,7 @@ def test_two_clusters(splitbrain):
         second.run("n1", "redis-cli config set port 6380")
         assert ask(host, 6380, "config", "set", "port", "6379") == "OK"
 
-        with first.packets("n1", delay_ms=1):  # the driver's call counts as trying something
+        with first.clock("n1", offset_s=1):  # the driver's call counts as trying something
             assert ask_who(first.address("n1")) == "first"
         for cluster in (first, second):
             cluster.wait_until(lambda: cluster.client().read("k"))
