@@ -38,6 +38,7 @@ def claim_of(run, failure, **given) -> Claim:
     )
 
 
+@pytest.mark.thorough
 def test_claim_has_the_faults_that_took_hold_even_without_a_schedule(stale, tmp_path):
     run, failure = stale
     planned = replace(run, plan=replace(run.plan, schedule=None))  # as the plans of hunts

@@ -45,6 +45,7 @@ def exact(value: object) -> object:
     return type(value).__name__, repr(value)
 
 
+@pytest.mark.thorough
 @given(VALUES)
 def test_a_value_survives_its_canonical_text_and_json(value: Value):
     assert exact(from_canonical(canonical(value))) == exact(value)

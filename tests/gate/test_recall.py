@@ -58,6 +58,7 @@ def table_of(monkeypatch, capsys, stale, bug, *arguments):
     return code, capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_a_release_that_was_not_hunted_is_not_called_clean(monkeypatch, capsys, stale):
     code, text = table_of(monkeypatch, capsys, stale, BUG, "--expect", "1")
     assert code == VALID

@@ -52,6 +52,7 @@ def test_a_hunt_without_an_emulated_machine_announces_none(carry_out):
     assert "hunting raft on sim" in reported.splitlines()
 
 
+@pytest.mark.thorough
 def test_hunt_finds_a_planted_bug_and_its_run_can_be_replayed(carry_out):
     requested = (
         "--system",

@@ -155,10 +155,12 @@ def short(tmp_path):
     return execute(plan, store=tmp_path, monitor=NullMonitor()).path
 
 
+@pytest.mark.thorough
 def test_a_valid_run_cannot_be_shrunk(short, tmp_path, capsys):
     assert "nothing to shrink" in refused(short, tmp_path, capsys)
 
 
+@pytest.mark.thorough
 def test_run_with_a_harness_failure_is_refused(short, tmp_path, capsys):
     file = short / "result.json"
     result = json.loads(file.read_text())
@@ -169,6 +171,7 @@ def test_run_with_a_harness_failure_is_refused(short, tmp_path, capsys):
     assert f"{short} itself failed, and so cannot be shrunk: n1 did not start" in printed
 
 
+@pytest.mark.thorough
 def test_run_without_a_result_file_is_refused(short, tmp_path, capsys):
     (short / "result.json").unlink()
     printed = refused(short, tmp_path, capsys)

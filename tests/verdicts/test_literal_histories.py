@@ -47,6 +47,7 @@ def test_mistakes_are_explained(mistake, message):
         mistake()
 
 
+@pytest.mark.thorough
 def test_a_stored_run_is_judged(splitbrain):
     run = splitbrain.run(bug="stale-read", cluster="sim")
     assert [*load_evidence(run.result.path).history] == [*run.history]

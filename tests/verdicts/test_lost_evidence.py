@@ -156,6 +156,7 @@ def test_a_file_that_was_cut_between_two_lines_is_noticed(
     assert check_path(run, CheckOptions()).status is Status.VALID
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("look", [show_path, lambda run: check_path(run, CheckOptions())])
 def test_missing_evidence_is_named_in_every_output(
     stored: Callable[[str], RunResult], tmp_path: Path, look: Callable[[Path], RunResult]

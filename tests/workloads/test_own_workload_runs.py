@@ -50,6 +50,7 @@ def test_a_failure_shrinks(failed, tmp_path):
     assert shrunk.operations[1] < 10 < shrunk.operations[0]
 
 
+@pytest.mark.thorough
 def test_reports_say_if_data_was_reused(failed):
     anomaly = failed.verdicts["linearizable"].anomalies[0]
     reused = replace(failed.evidence, facts={**failed.evidence.facts, OLD_DATA: True})
@@ -57,6 +58,7 @@ def test_reports_say_if_data_was_reused(failed):
     assert "data was reused" not in dict(clue_sections(clues_of(failed.evidence, anomaly)))
 
 
+@pytest.mark.thorough
 def test_clients_go_on_in_overtime():
     options = PlanOptions(cluster="sim", system="raft", workload=FOUR_KEYS, seed=1, rate_hz=40)
     result = simulate(

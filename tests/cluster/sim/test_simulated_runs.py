@@ -55,6 +55,7 @@ def took_hold(result: RunResult) -> set[str]:
     return {event.kind for _, event in result.evidence.faults or () if event.state == "active"}
 
 
+@pytest.mark.thorough
 def test_runs_depend_only_on_the_seed() -> None:
     first, again = simulate(PLAN), simulate(PLAN)
     assert first.trace_hash == again.trace_hash
