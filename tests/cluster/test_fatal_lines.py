@@ -37,8 +37,12 @@ JAVA = "\tat kv.Main.start(Main.java:3)\n" * 50
         (f"SIGBUS: bus error\nPC=0x1 m=0\n{GOROUTINE}rax    0x0\n", "SIGBUS: bus error"),
         ("    only indented\n", "only indented"),
         ("\n", "no output"),
+        (
+            f"IOException: no snapshot\n{JAVA}" + "INFO\n" * 5 + "ERROR Exiting JVM with code 1\n",
+            "IOException: no snapshot | ... | INFO | ERROR Exiting JVM with code 1",
+        ),
     ],
-    ids=range(10),
+    ids=range(11),
 )
 def test_the_fatal_line_is_shown(output, expected):
     assert fatal_lines(output.encode()) == expected

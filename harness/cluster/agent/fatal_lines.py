@@ -25,6 +25,8 @@ _FATAL = re.compile(
     r"|^SIG[A-Z]+: |Assertion .* failed|^terminate called |SUMMARY: \w+Sanitizer"
 )
 _ERROR = re.compile(r"(?i:\berror\b)|\[ERR\]|^E\d{4} |\w(?:Error|Exception): ")
+_EXIT_CODE = re.compile(r"(?i)\bexiting (?:\w+ )?with (?:exit )?(?:code|status):? \d+\W*$")
+"""Such a line gives no cause, even if it is logged as an error."""
 
 
 def fatal_lines(output: bytes, last: int = _LAST_LINES) -> str:
@@ -40,7 +42,8 @@ def fatal_lines(output: bytes, last: int = _LAST_LINES) -> str:
     lines = [line for line in all_lines if not _FRAME.match(line)] or all_lines
     shown = lines[-last:]
 
-    cause = _find_last_match(_FATAL, lines) or _find_last_match(_ERROR, lines)
+    candidates = [line for line in lines if not _EXIT_CODE.search(line)]
+    cause = _find_last_match(_FATAL, lines) or _find_last_match(_ERROR, candidates)
     if cause is not None:
         if cause not in shown:
             shown = [cause, "...", *shown[-2:]]
