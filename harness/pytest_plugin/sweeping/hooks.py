@@ -34,7 +34,7 @@ def add_options(group: pytest.OptionGroup) -> None:
         OPTION,
         nargs="?",
         const="all",
-        metavar="=WHAT",
+        metavar="WHAT",
         help="run each passing test again with one fault at each of its messages and file "
         "operations; =messages, =files, =FAULT or =FAULT@POINT tries only those, with commas "
         "between several and * for any text",

@@ -42,6 +42,8 @@ from splitbrain.util.signals import collected_interrupts
 _ISOLATIONS = {"embedded": tuple(Isolation), "vagrant": (Isolation.TURNS,)}
 """For each kind of cluster that can be swept."""
 _STRICT_XPASS = "[XPASS(strict)] "
+_UNNEEDED_FLAG = re.compile(rf"-[qvx]+|--quiet|--verbose|--exitfirst|--|{names.OPTION}(=.*)?")
+_UNNEEDED_WITH_VALUE = (names.BUDGET_OPTION, names.JOBS_OPTION, "--junitxml", "--junit-xml", "-k")
 
 
 def run_and_sweep(item: pytest.Item, nextitem: pytest.Item | None, runners: list[Runner]) -> None:
@@ -174,11 +176,25 @@ def _make_command(item: pytest.Item, trial: str) -> str:
     options = [*map(str, config.invocation_params.args)]
     for path in set(config.getoption("file_or_dir") or ()) & {*options}:
         del options[len(options) - 1 - options[::-1].index(path)]
-    options = [word for word in options if word.partition("=")[0] not in (names.OPTION, "--")]
+    options = drop_unneeded_options(options)
 
     program = ["python", "-m", "pytest"] if _is_run_as_module(config) else ["pytest"]
     test = f"{os.path.relpath(item.path, config.invocation_params.dir)}::{name_in_file(item)}"
     return " ".join(map(UNICODE.argument, [*program, test, f"{names.OPTION}={trial}", *options]))
+
+
+def drop_unneeded_options(options: list[str]) -> list[str]:
+    """Return the options without the common ones that only select, limit or report."""
+    kept = []
+    words = iter(options)
+    for word in words:
+        name, has_value, _ = word.partition("=")
+        if name in _UNNEEDED_WITH_VALUE:
+            if not has_value:
+                next(words, None)
+        elif not _UNNEEDED_FLAG.fullmatch(word):
+            kept.append(word)
+    return kept
 
 
 def _add_sweep(item: pytest.Item, call: pytest.TestReport, sweep: Sweep, folder: Path) -> None:

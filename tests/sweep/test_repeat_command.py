@@ -1,0 +1,20 @@
+"""The command that repeats a trial has the options that a project may need, and no others."""
+
+from __future__ import annotations
+
+import pytest
+
+from splitbrain.pytest_plugin.sweeping.swept import drop_unneeded_options
+
+
+@pytest.mark.parametrize(
+    "unneeded",
+    [
+        "-q -xvv --verbose --splitbrain-sweep=files --",
+        "--splitbrain-sweep-for 20s --splitbrain-sweep-jobs=2",
+        "--junitxml report.xml -k wallet",
+    ],
+)
+def test_options_that_select_limit_or_report_are_dropped(unneeded):
+    before, after = ["--cluster", "vagrant", "-s"], ["--quiet-period=3", "-p", "shop"]
+    assert drop_unneeded_options([*before, *unneeded.split(), *after]) == [*before, *after]
