@@ -32,6 +32,7 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.errors import (
     ERRORS_AND_EXITS,
     ContractError,
+    DaemonExitError,
     DaemonStartError,
     HarnessError,
     SetupError,
@@ -91,7 +92,7 @@ class AgentDaemons(Daemons):
         self._ended = False
         self._lock = threading.RLock()
         self._starting: dict[Target, threading.Thread] = {}
-        self._start_errors: dict[Target, str] = {}
+        self._start_errors: dict[Target, HarnessError] = {}
         self._give_up_s = math.inf
         """When `start` stops waiting for the other nodes, once one node has failed."""
         self._prerequisites: Mapping[Target, Sequence[Target]] = {}
@@ -280,8 +281,16 @@ class AgentDaemons(Daemons):
 
     @override
     def why_not_started(self, node: str) -> str | None:
+        return next(map(str, self._list_start_errors(node)), None)
+
+    @override
+    def list_start_exits(self, node: str) -> Sequence[str]:
+        errors = self._list_start_errors(node)
+        return sorted({error.daemon for error in errors if isinstance(error, DaemonExitError)})
+
+    def _list_start_errors(self, node: str) -> list[HarnessError]:
         errors = (self._start_errors.get((node, name)) for name in self._get_free_specs(node))
-        return next(filter(None, errors), None)
+        return [error for error in errors if error is not None]
 
     @override
     def retry_start(self, node: str) -> None:
@@ -578,7 +587,7 @@ class AgentDaemons(Daemons):
                 logger.info("%s: restarted, and not ready: %s", node, error)
                 for target in targets:
                     if self._starting.get(target) is thread:  # no new fault has hit the daemon
-                        self._start_errors[target] = str(error)
+                        self._start_errors[target] = error
             finally:
                 for target in targets:
                     if self._starting.get(target) is thread:
@@ -601,6 +610,8 @@ class AgentDaemons(Daemons):
         while not self._is_given_up():
             waited_s = time.monotonic() - began_s
             answer = self._ask(node, "await_ready", {spec.name: spec}, waited_s=waited_s)
+            if "exit" in answer:
+                raise DaemonExitError(f"{node}: {answer['exit']}", spec.name)
             if answer["lacks"] is None:
                 break
             time.sleep(_POLL_S)  # the node runs one command at a time; let others in
@@ -672,13 +683,14 @@ def _await_condition(
         if problem != _NO_ANSWER:
             why = problem
         if not is_running():
-            raise _make_start_error(host, spec, "ended before it was ready")
+            message = _describe_failure(host, spec, "ended before it was ready")
+            raise DaemonExitError(message, spec.name)
         pause_s = pause_after(time.monotonic() - began_s, _READY_POLL_S)
         left_s = deadline_s - time.monotonic()
         pause_s = shorten_early_pause(pause_s, waited_s=spec.ready_timeout_s - left_s)
         if left_s < _READY_POLL_S:
             what = f"was not ready within {spec.ready_timeout_s:g} s: {why}"
-            raise _make_start_error(host, spec, what)
+            raise DaemonStartError(_describe_failure(host, spec, what))
         time.sleep(min(pause_s, left_s / 2))
 
 
@@ -711,6 +723,6 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
     return None if answer else "its `ready` returns False"
 
 
-def _make_start_error(host: Host, spec: DaemonSpec, what: str) -> SetupError:
+def _describe_failure(host: Host, spec: DaemonSpec, what: str) -> str:
     output = host.run(("tail", "-c", str(READ_BYTES), log_paths(spec)[0]), check=False).stdout
-    return DaemonStartError(f"{host.node}: the daemon {spec.name} {what}: {fatal_lines(output)}")
+    return f"{host.node}: the daemon {spec.name} {what}: {fatal_lines(output)}"

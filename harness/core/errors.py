@@ -68,6 +68,14 @@ class DaemonStartError(SetupError, UsageError):
     """A daemon of the system did not come up: neither an anomaly nor a failure of the harness."""
 
 
+class DaemonExitError(DaemonStartError):
+    """A daemon has exited before it was ready. daemon: its name."""
+
+    def __init__(self, message: str, daemon: str = "") -> None:
+        super().__init__(message)
+        self.daemon = daemon
+
+
 class PluginSetupError(SetupError, PluginError):
     """The set-up of a user's system kept raising until its time was over."""
 
@@ -108,6 +116,9 @@ class NotReadyYetError(NotHealedYetError):
 
 class StepError(HarnessError):
     """A step of a test failed: a fault did not take hold, say, or a command had an error."""
+
+    has_daemon_exited: bool = False
+    """Whether a healing has failed because a restarted daemon exited before it was ready."""
 
 
 class WaitTimeoutError(StepError, TimeoutError):

@@ -198,6 +198,10 @@ class DaemonsDefaults(Protocol):
         """Return why a node's daemons did not get ready after their last restart, or None."""
         return None
 
+    def list_start_exits(self, node: str) -> Sequence[str]:
+        """Return a node's daemons that exited after their last restart, before they were ready."""
+        return ()
+
     def retry_start(self, node: str) -> None:
         """Start once more those of a node's daemons that did not get ready, without waiting."""
         return

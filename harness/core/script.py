@@ -386,6 +386,8 @@ class Answer(msgspec.Struct, frozen=True):
     """For a command, its words and the end of its output, for reports."""
     guards: tuple[str, ...] = ()
     """The warnings that the run has added to its transcript since the last answer."""
+    has_daemon_exited: bool = False
+    """For a healing that has failed, as in `StepError`."""
 
 
 class ClusterDescription(msgspec.Struct, frozen=True, kw_only=True):

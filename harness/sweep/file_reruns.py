@@ -135,7 +135,7 @@ def _heal(fault: Any) -> None:  # noqa: ANN401
     try:
         fault.heal()
     except StepError as error:
-        if " ended " not in str(error):
+        if not error.has_daemon_exited:
             raise
         fault.heal()
 

@@ -100,8 +100,11 @@ def test_healing_raises_until_the_daemon_is_repaired(splitbrain):
         with cluster.stop("n1") as down:
             cluster.run("n1", f"echo nonsense >> {CONFIG}")
             for _ in range(2):
-                with pytest.raises(StepError, match=r"did not come up after stop-1.*nonsense"):
+                with pytest.raises(
+                    StepError, match=r"not come up after stop-1.*nonsense"
+                ) as raised:
                     down.heal()
+                assert raised.value.has_daemon_exited
             cluster.sleep(3 * Single.recovery_bound_s)  # which the system must not be blamed for
             cluster.run("n1", f"sed -i /nonsense/d {CONFIG}")
         assert cluster.client().write("k", 1)

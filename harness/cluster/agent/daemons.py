@@ -108,11 +108,21 @@ def await_ready(request: dict[str, Any]) -> dict[str, Any]:
 
     The answer is {"lacks": text}, or {"lacks": null} once all are ready. This command waits only
     for about `_READY_WAIT_S`, because it blocks all other commands on the node. The controller
-    repeats it.
+    repeats it. If a daemon has exited, the answer also has "exit", with the last lines of its log.
 
-    Raises: RefusedError naming the daemon that ended or exceeded its time limit, with the last
-    lines of its log.
+    Raises: RefusedError naming the daemon that exceeded its time limit, with those lines too.
     """
+    try:
+        return _await_ready(request)
+    except _ExitError as error:
+        return {"lacks": "a daemon has exited", "exit": " ".join(str(error).split())}
+
+
+class _ExitError(RefusedError):
+    """A daemon has exited before it was ready."""
+
+
+def _await_ready(request: dict[str, Any]) -> dict[str, Any]:
     deadline = time.monotonic() + _READY_WAIT_S
     for spec in request["daemons"]:
         log_offset = record(spec["name"]).get("log_offset", 0)
@@ -280,7 +290,7 @@ def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) 
     # Status 0 is no failure while processes remain: a launcher has forked the server.
     if status is not None and (status or not pids(spec["name"])):
         how = f"status {status}" if status >= 0 else f"signal {-status}"
-        raise RefusedError(_describe_failure(spec, f"ended at once ({how})", offset))
+        raise _ExitError(_describe_failure(spec, f"ended at once ({how})", offset))
     port = spec["ready_port"]
     line = spec["ready_line"]
     if port is not None and (problem := _port_problem(port, addresses)):

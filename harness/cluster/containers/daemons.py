@@ -23,7 +23,7 @@ from splitbrain.cluster.containers.host import OUTPUT, ContainerHost
 from splitbrain.cluster.containers.own_data import outlives_run
 from splitbrain.cluster.containers.readiness import lack_of, ready_limit_s
 from splitbrain.cluster.daemons import AgentDaemons
-from splitbrain.core.errors import DaemonStartError, HarnessError
+from splitbrain.core.errors import DaemonExitError, DaemonStartError, HarnessError
 from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
@@ -177,15 +177,15 @@ class ContainerDaemons(AgentDaemons):
             """Return why the container is not ready yet, or None to end the wait."""
             reason = lack_of(self._engine, host.container) if host.is_up() else "it has ended"
             if reason and not host.is_up():
-                raise make_error("has ended")
+                raise DaemonExitError(describe("has ended"), node)
             has_other_node_failed = self._is_given_up()
             return None if has_other_node_failed else reason
 
-        def make_error(why: str) -> DaemonStartError:
-            return DaemonStartError(f"{node}: the container {why}: {fatal_lines(host.get(OUTPUT))}")
+        def describe(why: str) -> str:
+            return f"{node}: the container {why}: {fatal_lines(host.get(OUTPUT))}"
 
         if specs and (reason := wait_until(reason_to_wait, limit_s)) is not None:
-            raise make_error(f"was not ready within {limit_s:g} s: {reason}")
+            raise DaemonStartError(describe(f"was not ready within {limit_s:g} s: {reason}"))
 
 
 def own_volumes(container: Container, engine: Engine) -> Sequence[str]:

@@ -137,6 +137,9 @@ class SimDaemons(Daemons):
         last_line = "".join(f": {line}" for line in list(self.nodes[node].log)[-1:])
         return f"{node}: the daemon {self.daemon} ended before it was ready{last_line}"
 
+    def list_start_exits(self, node: str) -> Sequence[str]:
+        return [] if self.why_not_started(node) is None else [self.daemon]
+
     def retry_start(self, node: str) -> None:
         if self.why_not_started(node) is not None:
             self.settle(node)

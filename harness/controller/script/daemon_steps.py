@@ -373,8 +373,8 @@ class DaemonSteps:
         """Return the daemons that have exited, even if a supervisor has started them again."""
         facet: Any = self.experiment.cluster.daemons
         down = {*facet.list_down(node)} - {*self._list_struck(node)}
-        reason = facet.why_not_started(node) or ""
-        return [name for name in started if name in down or f"the daemon {name} ended " in reason]
+        exited = down.union(facet.list_start_exits(node))
+        return [name for name in started if name in exited]
 
     def _list_struck(self, node: str) -> list[str]:
         """Return the daemons that an armed fault has killed since this step has launched them."""

@@ -244,7 +244,8 @@ class FaultSteps:
         if reasons:
             self._failed_starts.add(step.fault)
             text = f"a daemon did not come up after {step.fault}: {one_line('; '.join(reasons))}"
-            return Answer(text, StepStatus.TIMED_OUT)
+            has_exited = any(map(daemons.list_start_exits, others))
+            return Answer(text, StepStatus.TIMED_OUT, has_daemon_exited=has_exited)
         if is_retry:
             self._failed_starts.discard(step.fault)
             self.on_repair()

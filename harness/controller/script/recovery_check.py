@@ -221,10 +221,10 @@ class RecoveryCheck:
     def _require_daemons(self) -> None:
         self.run.control.raise_if_stopped()
         for node in self._topology.nodes:
-            reason = self._daemons.why_not_started(node) or ""
+            exited = self._daemons.list_start_exits(node)
             running = self._daemons.running(node)
             # A supervisor may have started the daemon again.
-            names = [it for it in running if f"daemon {it} ended " in reason]
+            names = [it for it in running if it in exited]
             if not self._daemons.starting([node]):  # then one may be waiting for its turn
                 names = [it for it in running if it in names or not running[it]]
             if names:

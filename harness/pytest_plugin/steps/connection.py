@@ -222,7 +222,10 @@ class Connection:
         elif isinstance(step, AwaitArmed) and answer.status is StepStatus.DONE:
             self.armed_faults.add(step.fault)
         if answer.status is not StepStatus.DONE:
-            raise _ERRORS[answer.status](answer.text)
+            error = _ERRORS[answer.status](answer.text)
+            if isinstance(error, StepError):
+                error.has_daemon_exited = answer.has_daemon_exited
+            raise error
         return answer
 
     def take_postponed_steps(self) -> None:
