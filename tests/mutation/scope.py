@@ -138,7 +138,7 @@ AREAS = (
     Area(
         ["harness/sweep/*.py"],
         ["tests/sweep/test_*.py"],
-        ["--quick"],
+        [],  # the comparison of images with a brute force is thorough
         # What starts the processes of tries, or runs in them.
         left_out=[
             "harness/sweep/file_reruns.py",

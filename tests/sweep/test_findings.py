@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import replace
+
 import msgspec
 import pytest
 from click.testing import CliRunner
@@ -13,6 +16,7 @@ from splitbrain.findings.accepted import read_accepted
 from splitbrain.report.sweep_text import describe_sweep
 from splitbrain.store.sweep_file import Outcome, Point, Sweep, Trial, Try
 from splitbrain.sweep import witness
+from splitbrain.sweep.files import Files
 from splitbrain.sweep.kind import Probe, Survey
 from splitbrain.sweep.messages import Messages
 from splitbrain.sweep.recordings import record_baseline
@@ -29,6 +33,8 @@ TRIES = {
     "F": Try(outcome=Outcome.FAILED, symptom="timeout", text="no job after 30 s", line="t.py:9"),
     "E": Try(outcome=Outcome.FAILED, symptom="KeyError", text="KeyError: 7", line="t.py:9"),
     "O": Try(outcome=Outcome.FAILED, symptom="timeout", was_overloaded=True),
+    "a": Try(outcome=Outcome.FAILED, symptom="no-recovery", cause="reply-lost@w/c"),
+    "b": Try(outcome=Outcome.FAILED, symptom="no-recovery", cause="reply-lost@w/b"),
     "C": Try(outcome=Outcome.FAILED, symptom="lost-write", is_certain=True),
 }
 
@@ -43,6 +49,12 @@ TRIES = {
         ("nun", 0, Outcome.UNKNOWN),
         ("F", 2, Outcome.FAILED),
         ("FFn", 1, Outcome.FAILED),
+        ("Fs", 1, Outcome.FLAKY),
+        ("Fnnn", 0, Outcome.FAILED),
+        ("nnnn", 0, Outcome.NOT_REACHED),
+        ("OOO", 0, Outcome.FAILED),
+        ("FsFF", 0, Outcome.FAILED),
+        ("sg", 0, Outcome.GAVE_UP),
         ("FFF", 0, Outcome.FAILED),
         ("FsF", 0, Outcome.FAILED),
         ("Css", 0, Outcome.FAILED),
@@ -95,6 +107,32 @@ def test_other_symptoms_and_parties_are_other_findings():
     assert list_windows("w/a F", "w/b E", "test/c F", "w/d Fss") == [["a"], ["b"], ["c"]]
 
 
+def test_failures_with_one_cause_are_one_finding_whose_example_has_proved_it():
+    rows = ("w/a a", "w/b b", "w/x s", "w/c a", "test/d a")
+    assert list_windows(*rows) == [["a", "c", "d"], ["b"]]
+    assert make_sweep(*rows).findings[0].example == "reply-lost@w/c"
+
+
+@pytest.mark.parametrize(
+    ("rows", "example"),
+    [
+        (("w/a FFF", "w/b FFF", "w/c FFF"), "w/a"),
+        (("w/a FssssF", "w/b FsF", "w/c FssF"), "w/b"),
+        (("w/a FsFF", "w/b F"), "w/b"),
+    ],
+)
+def test_the_example_is_the_first_of_the_trials_that_fail_most_often(rows, example):
+    assert make_sweep(*rows).findings[0].example == f"reply-lost@{example}"
+
+
+def test_a_finding_keeps_its_name_while_its_window_begins_at_the_same_trial():
+    def name(*rows):
+        return make_sweep(*rows).findings[0].name
+
+    assert re.fullmatch("key-error-[0-9a-f]{4}", name("w/a E"))
+    assert name("w/a F") == name("w/a FsF", "w/b FFF") != name("w/b F")
+
+
 def test_the_report_has_the_window_and_its_most_reliable_trial(tmp_path):
     sweep = make_sweep("w/a FsF", "w/b FFF request-lost", "w/c g", "w/d nnn", "w/e\x1b Fss")
     lines = describe_sweep(sweep, tmp_path / "sweeps" / "it")
@@ -123,6 +161,8 @@ def test_accepting_covers_only_that_symptom_at_those_points(tmp_path):
     assert make_sweep("w/a F", "w/b F", accepted=accepted).status is Status.VALID
     assert make_sweep("w/a F", "w/c F", accepted=accepted).status is Status.INVALID
     assert make_sweep("w/a E", accepted=accepted).status is Status.INVALID
+    mixed = make_sweep("w/a F", "w/c F", accepted=accepted).findings
+    assert [finding.accepted for finding in mixed] == [None, "known"]
     of_other_test = [msgspec.structs.replace(accepted[0], system="test_pay.py::test_payc")]
     assert make_sweep("w/a F", accepted=of_other_test).status is Status.INVALID
 
@@ -162,3 +202,31 @@ def test_a_cluster_that_cannot_record_is_refused_at_once():
 
     with pytest.raises(UsageError, match=r"^no /dev/net/tun"):
         record_baseline([Messages()], witness.Job(Probe(), patience_s=1), run_jobs)
+
+
+def record_with(**fields):
+    """Record a test whose runs all pass, and whose first has these fields in its testimony."""
+
+    def run_jobs(jobs):
+        first, *others = (witness.Testimony(TRIES["s"], number) for number in range(len(jobs)))
+        return [replace(first, **fields), *others]
+
+    return record_baseline([Messages(), Files()], witness.Job(Probe(), patience_s=1), run_jobs)
+
+
+def test_each_kind_gets_its_own_recordings_and_trials_get_a_fault():
+    baseline = record_with(cluster_count=1, has_attempt=True)
+    assert [[it.value for it in of_kind] for of_kind in baseline.recordings] == [[0, 1, 2], [3]]
+    job = baseline.job
+    assert (job.has_fault, job.has_attempt, job.runs_again) == (True, True, True)
+    assert baseline.not_swept == []
+
+
+def test_further_clusters_of_a_test_are_named_as_not_swept():
+    assert record_with(cluster_count=2).not_swept == ["the test's clusters after its first"]
+
+
+def test_one_recording_that_has_not_passed_is_no_baseline():
+    assert record_with(result=TRIES["u"]) == TRIES["u"]
+    with pytest.raises(UsageError, match="no tracer"):
+        record_with(refusal="no tracer")
