@@ -28,9 +28,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--count", type=int, default=200, help="the size of the sample")
     parser.add_argument("--seed", type=int, default=1, help="another seed draws another sample")
-    parser.add_argument("--only", default="", help="only files whose path contains this")
+    parser.add_argument("--only", nargs="+", default=[""], help="only paths with one of these")
     options = parser.parse_args()
-    sources = [path for area in AREAS for path in area.list_sources() if options.only in str(path)]
+    in_scope = (path for area in AREAS for path in area.list_sources())
+    sources = [path for path in in_scope if any(part in str(path) for part in options.only)]
     mutants = list(islice(drawn(sources, options.seed), max(0, options.count)))
     if not mutants:
         parser.error("there is no mutant: check --count, and --only against scope.py")
