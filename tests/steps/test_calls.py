@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import signal
 from dataclasses import replace
@@ -40,7 +41,7 @@ def run(tmp_path):
     values = {None: {"n1": "a proof"}, ListDaemons: [encode_spec(SPEC)]}
     return Connection(
         steps=[], unrepeatable=[], values=values, ids=itertools.count(1), folder=tmp_path,
-        ended_with=None,
+        ended_with=None, unawaited_lines={}, unentered_lines={},
     )  # fmt: skip
 
 
@@ -221,3 +222,36 @@ def test_under_a_sweep_an_attempt_may_give_up(cluster):
         raise ConnectionError
     witness.end_attempt.assert_called_once_with(attempt.error, (KeyError,))
     assert not attempt.ok
+
+
+def test_an_async_step_is_taken_only_when_it_is_awaited_and_says_so(cluster, run):
+    step = cluster.aio.sleep(1)
+    with pytest.raises(UsageError, match="neither true nor false"):
+        bool(step)
+    with pytest.raises(AttributeError, match="write `await` before it"):
+        step.heal()
+    with pytest.raises(UsageError, match="write `async with`"), step:
+        pass
+    assert (run.steps, len(run.unawaited_lines)) == ([], 1)
+    asyncio.run(step)
+    assert (len(run.steps), run.unawaited_lines) == (1, {})
+
+
+def test_the_async_form_of_a_fault_is_true_and_equal_only_to_itself(cluster):
+    async def inject():
+        return await cluster.aio.kill("n1"), await cluster.aio.kill("n2")
+
+    first, second = asyncio.run(inject())
+    assert first
+    assert [first == other for other in (first, second, None)] == [True, False, False]
+    assert len({first, second, first}) == 2
+
+
+def test_async_with_is_refused_for_what_has_no_end(cluster):
+    async def enter(value):
+        async with value:
+            pass
+
+    for value in (cluster.aio.sleep(1), cluster.aio.client()):
+        with pytest.raises(UsageError, match="`async with` does not apply"):
+            asyncio.run(enter(value))

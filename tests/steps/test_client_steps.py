@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
+from made_hosts import finish
 from timed_runs import fault, ns
 
-from splitbrain import Objectives
-from splitbrain.controller.script.client_steps import ClientSteps
-from splitbrain.core.script import BeginObjectives, EndObjectives, PauseLoad, SourceLine
+from splitbrain import Objectives, UsageError
+from splitbrain.controller.script.client_steps import ClientSteps, describe_completion
+from splitbrain.core.journal import Complete
+from splitbrain.core.script import (
+    AwaitOperations,
+    BeginObjectives,
+    EndObjectives,
+    PauseLoad,
+    SourceLine,
+)
 
 BOUND_S = 10
 LINE = SourceLine("test_it.py", 1, "with cluster.require(max_failed=0):")
@@ -66,3 +75,77 @@ def test_a_pause_restarts_the_bound_only_if_it_begins_within_it(paused_s, restar
     run.now_s = 40
     run.steps.resume_load()
     assert run.steps.held_until_ns == ([ns(40)] if restarts else [])
+
+
+def test_a_wait_without_a_limit_goes_on_while_new_operations_of_its_node_succeed():
+    def complete(invoke, outcome="ok", served_by=None):
+        reply = Complete(invoke=invoke, outcome=outcome, time_ns=0, served_by=served_by, error="no")
+        for count in steering.on_completion:
+            count(Mock(node="n1"), Mock(f="read"), reply)
+
+    run = Run()
+    run.now_s, run.open_requests, run.steps.pacer.outage_proof_s = 100, {0}, 5
+    steering = run.steps.workers.steering
+    steering.on_completion = ()
+    waiting = run.steps.await_operations(AwaitOperations(9, node="n1"))
+    for invoke in range(4):
+        assert run.is_waiting(waiting)
+        complete(invoke)
+        complete(9, served_by="n2")
+        run.now_s -= invoke == 0
+    for outcome in ("fail", "info", "info", "info"):
+        complete(9, outcome)
+    assert run.is_waiting(waiting)
+    run.now_s += 2
+    assert finish(waiting).text == (
+        "only 3 of 9 operations at n1 succeeded in 16.0 s; 4 did not, the last at n1: no"
+    )
+    assert not steering.on_completion
+
+
+def test_a_new_history_needs_a_paused_load_and_no_open_operation_and_lets_time_pass():
+    run = Run()
+    worker = Mock(request=None)
+    run.steps.experiment.cluster = Mock(**{"topology.client_nodes": ["n1"]})
+    run.steps.workers.reserved_workers = lambda _node: [worker]
+    with pytest.raises(UsageError, match="needs a paused load"):
+        finish(run.steps.reset_history(has_open_records=False))
+    finish(run.steps.pause_load(PauseLoad(1)))
+    for worker.request, has_open_records in (("a read", False), (None, True)):
+        with pytest.raises(UsageError, match="still open"):
+            finish(run.steps.reset_history(has_open_records=has_open_records))
+
+    assert not run.is_waiting(run.steps.reset_history(has_open_records=False))
+    assert (run.steps.resets_ns, run.now_s) == ([ns(0)], 1)
+
+
+def test_the_end_of_a_shared_test_ends_its_objectives_and_awaits_its_operations():
+    run = Run()
+    worker = Mock(request="a read")
+    run.steps.experiment.cluster = Mock(**{"topology.client_nodes": ["n1"]})
+    run.steps.workers.reserved_workers = lambda _node: [worker]
+    for number in (1, 2):
+        finish(run.steps.begin_objectives(BeginObjectives(number, Objectives(max_failed=0)), LINE))
+    assert not run.is_waiting(run.steps.end_objectives(EndObjectives(1)))
+
+    ending = run.steps.end_test()
+    assert run.is_waiting(ending)
+    worker.request = None
+    assert not run.is_waiting(ending)
+    assert [block.end_ns for block in run.steps.blocks.values()] == [ns(0), ns(1)]
+    assert run.steps.workers.steering.is_paused
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_read", "text"),
+    [
+        ({"outcome": "fail", "error": "full"}, False, "refused: full"),
+        ({"outcome": "info", "error": "late"}, False, "with unknown outcome: late"),
+        ({"outcome": "ok", "applied": False}, False, "not applied"),
+        ({"outcome": "ok"}, False, "acknowledged"),
+        ({"outcome": "ok"}, True, "returned null"),
+        ({"outcome": "ok", "result": 0}, False, "returned 0"),
+    ],
+)
+def test_a_report_says_how_an_operation_has_ended(fields, is_read, text):
+    assert describe_completion(Complete(invoke=0, time_ns=0, **fields), is_read=is_read) == text

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import importlib
 import sys
+import threading
+import time
 
+import pytest
+
+from splitbrain.pytest_plugin.steps import line_history
 from splitbrain.pytest_plugin.steps.line_history import LineHistory
 
 
@@ -23,3 +28,30 @@ def test_a_time_within_an_installed_package_has_the_line_that_called_it(tmp_path
     assert history.find(second_ns, second_ns).code == "second_ns = driver.send()"
     assert history.find(first_ns, second_ns) is None  # a clock that is too vague to tell
     assert sys.getprofile() is None
+
+
+@pytest.mark.parametrize("follows_threads", [True, False])
+def test_the_lines_of_new_threads_count_unless_the_caller_says_otherwise(follows_threads):
+    def work():
+        return time.monotonic_ns()
+
+    thread = threading.Thread(target=work)
+    history = LineHistory() if follows_threads else LineHistory(follows_threads=False)
+    thread.start()
+    thread.join()
+    history.stop()
+
+    lines = [line for _, line in history.list_lines()]
+    assert lines[0] == ""
+    assert (f"test_line_history.py:{work.__code__.co_firstlineno + 1}" in lines) is follows_threads
+    assert threading.getprofile() is None
+
+
+def test_after_too_many_lines_no_time_has_one(monkeypatch):
+    monkeypatch.setattr(line_history, "_MOST_ENTRIES", 2)
+    history = LineHistory()
+    first_ns = time.monotonic_ns()
+    second_ns = time.monotonic_ns()
+    assert sys.getprofile() is None
+    assert history.find(first_ns, first_ns).code == "first_ns = time.monotonic_ns()"
+    assert history.find(second_ns, second_ns) is None

@@ -154,3 +154,17 @@ def test_each_version_of_a_frozen_table_stays_like_a_copied_dict():
         kept = sorted(item for item in plain.items() if item[0] >= start and item[1] is not None)
         assert [*table.walk(start)] == kept
         assert all(table.get(key) == plain.get(key) for key in (*plain, start, 2**40))
+
+
+def test_a_large_file_is_read_in_pieces_of_bounded_size():
+    data = b"z" * (300 * PAGE + 1)
+    chunks = [*model(CREATE, write(NEW, 0, data)).at(2, Crash.KILL).list_files()[-1].read_chunks()]
+    assert [(offset, len(chunk)) for offset, chunk in chunks] == [
+        (0, 1 << 20),
+        (1 << 20, len(data) - (1 << 20)),
+    ]
+
+
+def test_a_record_that_uses_a_file_before_it_is_made_gives_no_images():
+    with pytest.raises(LookupError, match="uses the file 9 before it is made"):
+        model(write(NEW, 0, b"z"))

@@ -73,3 +73,37 @@ def test_without_spare_memory_only_one_try_runs_unless_the_user_chooses(machine)
     machine.free_bytes = 900 << 20
     assert count_tries(50) == 1
     assert count_tries(50, fixed_count=5) == 5
+
+
+def test_the_limits_follow_the_number_of_processors(machine):
+    machine.now = replace(machine.now, processors=2.5, cores=4)
+    assert count_tries(1) == 3
+    assert count_tries(500) == 36
+
+
+def test_some_load_and_little_spare_memory_still_leave_room(machine):
+    machine.now = replace(machine.now, runnable=2)
+    machine.stalled_share = 0.05
+    machine.free_bytes = 1100 << 20
+    assert count_tries(20) > 3
+
+
+def test_without_the_counters_of_linux_each_core_gets_one_try(machine, monkeypatch):
+    monkeypatch.setattr(lanes, "IS_LINUX", False)
+    machine.free_bytes = 0
+    assert count_tries(50) == 2
+
+
+def test_a_result_is_overloaded_only_if_the_machine_was_while_it_ran(machine, monkeypatch):
+    def run_try(stalled_share):
+        future = Future()
+        monkeypatch.setattr(lanes, "in_background", lambda *_: future)
+        monkeypatch.setattr(lanes, "wait", lambda *_: SimpleNamespace(done=[future]))
+        machine.stalled_share = stalled_share
+        running.start(int)
+        future.set_result("it")
+        return [*running.collect()]
+
+    running = lanes.Lanes(1)
+    results = [run_try(share) for share in (0, 1, 1, 0)]
+    assert results == [[("it", is_overloaded)] for is_overloaded in (False, True, True, False)]

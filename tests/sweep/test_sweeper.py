@@ -12,6 +12,7 @@ from splitbrain.store.sweep_file import Outcome, Point, Trial, Try
 from splitbrain.sweep import selection, sweeper, witness
 from splitbrain.sweep.kind import Probe, Survey
 from splitbrain.sweep.processes import Isolation
+from splitbrain.util.polling import tries
 
 SURVIVED = Try(outcome=Outcome.SURVIVED)
 FAILED = Try(outcome=Outcome.FAILED, symptom="timeout", text="no job", line="t.py:9")
@@ -190,3 +191,77 @@ def test_recorders_that_alone_fail_are_an_error(sweep):
 
     with pytest.raises(UsageError, match="no proof"):
         sweep(Kind({"a": SURVIVED}), without_fault=fail_to_record)
+
+
+def test_a_quick_test_gets_two_minutes_before_it_counts_as_hung(sweep):
+    def check_patience(job, _isolation):
+        return SURVIVED if 120 <= job.patience_s < 180 else FAILED
+
+    assert sweep(Kind({"a": SURVIVED}), without_fault=check_patience).problem is None
+
+
+def test_a_trial_that_its_kind_puts_off_comes_after_the_others(sweep, tmp_path):
+    class Hesitant(Kind):
+        def perform(self, trial, bench):
+            is_early = trial.point == "a" and "c" not in self.tried
+            return None if is_early else super().perform(trial, bench)
+
+    kind = Hesitant(dict.fromkeys("abc", SURVIVED))
+    assert sweep(kind).counts == {Outcome.SURVIVED: 3}
+    assert kind.tried == [*"bca"]
+    assert not [*tmp_path.glob("tries/*")]
+
+
+def test_the_first_unknown_try_keeps_its_files_where_only_the_user_can_read_them(sweep, tmp_path):
+    first, *others = sweep(Kind({"a": UNKNOWN})).trials[0].tries
+    assert (tmp_path / first.output).parent.stat().st_mode & 0o777 == 0o700
+    assert [it.output for it in others] == [None, None]
+
+
+def test_a_run_in_a_store_of_the_tests_own_keeps_its_path(sweep):
+    class Storing(Kind):
+        def perform(self, trial, bench):
+            return Try(outcome=Outcome.FAILED, run="/store/run", is_final=True)
+
+    assert sweep(Storing({"a": FAILED})).findings[0].failure.run == "/store/run"
+
+
+def test_times_count_from_the_start_and_the_budget_ends_the_trials(sweep, monkeypatch):
+    class Slow(Kind):
+        def perform(self, trial, bench):
+            clock.now_s += 10
+            return super().perform(trial, bench)
+
+    clock = Mock(now_s=1000.0, monotonic=lambda: clock.now_s)
+    monkeypatch.setattr(sweeper, "time", clock)
+    result = sweep(Slow({"a": SURVIVED, "b": FAILED, "c": SURVIVED}), budget_s=25.0)
+
+    first, second, third = result.trials
+    assert (first.tries[0].duration_s, first.ended_after_s, result.duration_s) == (10, 10, 30)
+    assert (second.outcome, second.rate) == (Outcome.FAILED, "1 of 1 times")
+    assert (third.outcome, result.problem) == (Outcome.NOT_TRIED, None)
+
+
+def test_an_error_of_a_kind_ends_the_sweep_after_its_other_tries(sweep):
+    class Broken(Kind):
+        close = Mock()
+
+        def perform(self, trial, bench):
+            if trial.point == "b":
+                raise OSError("no space")
+            assert any(bench.is_stopped() for _ in tries(60))
+            return super().perform(trial, bench)
+
+    kind = Broken(dict.fromkeys("abc", SURVIVED))
+    with pytest.raises(OSError, match="no space"):
+        sweep(kind, job_count=2)
+    assert kind.tried == ["a"]
+    kind.close.assert_called_once()
+
+
+def test_a_test_that_fails_only_in_a_fork_is_swept_in_new_processes_without_a_warning(sweep):
+    def fail_in_fork(_job, isolation):
+        return FAILED if isolation is Isolation.FORK else SURVIVED
+
+    result = sweep(Kind({"a": SURVIVED}), without_fault=fail_in_fork, isolations=[*Isolation])
+    assert (result.problem, result.warnings) == (None, [])
