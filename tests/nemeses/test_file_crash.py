@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import ctypes
+import os
 from collections import Counter
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import asdict
 from one_daemon import output, running, under
 
-from splitbrain.cluster.agent.faults.file_trap import Choice
+from splitbrain.cluster.agent import daemon_records
+from splitbrain.cluster.agent.faults.file_trap import Choice, Trap
+from splitbrain.cluster.agent.ptrace.tracer import CALL, Stop
 from splitbrain.cluster.embedded.disk import disk_reason
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import FileTrap
@@ -72,6 +78,38 @@ def test_without_a_rare_call_a_frequent_one_hides_no_other() -> None:
     calls = ([("write", "log")] * 19 + [("sync", "db")]) * 500
     counts = Counter(taken(calls, seed, rare_s=1) for seed in range(60))
     assert min(counts["write", "log"], counts["sync", "db"]) > 15
+
+
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="it has the numbers of x86-64")
+@pytest.mark.parametrize(
+    ("trap", "held"),
+    [
+        ({}, "unlink missing"),
+        ({"nth": 2}, "truncate log"),
+        ({"call": "truncate"}, "truncate log"),
+        ({"call": "delete"}, "unlink missing"),
+        ({"call": "create"}, "open new"),
+        ({"call": "mkdir"}, "mkdir wal"),
+    ],
+)
+def test_calls_that_make_a_name_count_only_when_asked_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, trap: dict[str, Any], held: str
+) -> None:
+    (tmp_path / "log").touch()
+    (tmp_path / "empty").mkdir()
+    monkeypatch.setattr(daemon_records, "data_folders", lambda _: [str(tmp_path)])
+    monkeypatch.setattr(daemon_records, "known", lambda: ["own"])
+    monkeypatch.setattr(daemon_records, "list_started", list)
+    job = Trap({**asdict(FileTrap(**trap, hold_ms=0)), "seed": 0, "error": None}, Mock())
+
+    mkdir, open_, rmdir, unlink, truncate = 83, 2, 84, 87, 76
+    calls = [(mkdir, "wal", 0), (open_, "new", os.O_CREAT), (open_, "log", os.O_TRUNC)]
+    calls += [(rmdir, "empty", 0), (unlink, "missing", 0), (truncate, "log", 0)]
+    for number, name, flags in calls:
+        path = ctypes.create_string_buffer(bytes(tmp_path / name))
+        arguments = [ctypes.addressof(path), flags, 0]
+        job.handle_stop(Stop(CALL, os.getpid(), os.getpid(), "own", number, arguments), 0.0)
+    assert "{call} {file}".format(**job.report(1.0)) == held
 
 
 @pytest.mark.embedded

@@ -25,7 +25,7 @@ from .. import daemon_records, keeper, paths
 from ..files import outside_links, ownership
 from ..files.data_names import pattern_of
 from ..ptrace import tracing
-from ..ptrace.file_calls import MACHINES, FileCalls, Points
+from ..ptrace.file_calls import MACHINES, NAMING_SORTS, FileCalls, Points
 from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
 from . import disk
 
@@ -234,7 +234,9 @@ class Trap(tracing.Job):
         return {"waits": "no such call on a data file has come", "is_armed": True}
 
     def _consider_call(self, stop: Stop, now_s: float) -> None:
-        for name, sort, file in self._files.changes(stop.thread, stop.number, [*stop.arguments]):
+        needs_changes = self._settings["point"] or self._settings["call"] in NAMING_SORTS
+        list_calls = self._files.changes if needs_changes else self._files.attempts
+        for name, sort, file in list_calls(stop.thread, stop.number, [*stop.arguments]):
             if self._takes(stop, sort, file, now_s):
                 self._chosen_call = {"call": name, "file": file}
                 self._chosen_thread = stop.thread

@@ -80,6 +80,8 @@ _LATER_FORMS = {
 # The forms of calls that submit several requests at once, each with the function that lists them.
 # Each request has its own sort, so "any" in `_CALLS` is only a placeholder.
 _BATCHES = {"AIO requests": aio_requests, "ring": ring_requests}
+NAMING_SORTS = ("create", "mkdir")
+"""The sorts of calls that make a new name."""
 _CURRENT_FOLDER = -100  # AT_FDCWD, which stands for the working directory
 _REMOVES_FOLDER = 0x200  # AT_REMOVEDIR
 _PATH_BYTES = 4096
@@ -115,6 +117,24 @@ class FileCalls:
 
     def changes(self, thread: int, number: int, arguments: list[int]) -> list[tuple[str, str, str]]:
         """Return for each data file that a call changes the call's name, its sort and the file."""
+        return self._list_files(thread, number, arguments, _list_changes)
+
+    def attempts(
+        self, thread: int, number: int, arguments: list[int]
+    ) -> list[tuple[str, str, str]]:
+        """Like `changes`, but with calls that will fail, and without `open`, `rmdir` and new names.
+
+        These are the calls that a trap's `nth` counts. Stored faults rely on that choice.
+        """
+        return self._list_files(thread, number, arguments, _list_attempts)
+
+    def _list_files(
+        self,
+        thread: int,
+        number: int,
+        arguments: list[int],
+        list_paths: Callable[[Path, str, str, str, list[int]], list[tuple[str, str]]],
+    ) -> list[tuple[str, str, str]]:
         name, sort, form = self.calls.get(number, ("", "", ""))
         if not sort:
             return []
@@ -124,7 +144,7 @@ class FileCalls:
             if form in _BATCHES:
                 requests = list(_BATCHES[form](process, arguments))
             else:
-                requests = _list_changes(process, name, sort, form, arguments)
+                requests = list_paths(process, name, sort, form, arguments)
             for request_sort, path in requests:
                 if path.startswith("/") and path not in self._relative_paths:
                     self._relative_paths[path] = self._relative(thread, PurePath(path))
@@ -168,6 +188,14 @@ def _identity(path: str) -> tuple[int, int] | None:
     return None
 
 
+def _list_attempts(
+    process: Path, name: str, sort: str, form: str, arguments: list[int]
+) -> list[tuple[str, str]]:
+    if sort == "open" or sort in NAMING_SORTS or name == "rmdir":
+        return []
+    return [(sort, find_path(process, form, arguments))]
+
+
 def _list_changes(
     process: Path, name: str, sort: str, form: str, arguments: list[int]
 ) -> list[tuple[str, str]]:
@@ -188,7 +216,7 @@ def _list_changes(
         return []
     if sort == "open":
         sort = "truncate" if exists and flags & os.O_TRUNC else "create"
-    makes_name = sort in ("create", "mkdir")
+    makes_name = sort in NAMING_SORTS
     if makes_name and not os.path.lexists(f"{process}/root{PurePath(path).parent}"):
         return []
     return [] if exists == makes_name else [(sort, path)]
