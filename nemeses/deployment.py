@@ -10,6 +10,8 @@ announced. These paths are refused:
 - A node before its turn in `upgrade_order`, if `needs_upgrade_order` holds for the two releases.
   That depends on who leads, so it is refused only when the fault is injected.
 
+A path that the system only advises against is taken, and the report warns of it.
+
 Faults that are known before the run are tried on a `Deployment` of their own. The nemesis `upgrade`
 keeps another one for the steps of a test, and for what really happens.
 """
@@ -107,6 +109,19 @@ class Deployment:
             elif not (current.is_empty or owner.can_roll_back or allows_pair):
                 return f"{owner.name} has no rollback: leave it out"
         return None
+
+    def describe_doubts(self, nodes: Sequence[str], build: Build) -> list[str]:
+        """Return a warning for each change of release that the system advises against."""
+        owner = self.builds.create_owner(build)
+        if not implemented(owner.advise_against_upgrade):
+            return []
+        new = self.builds.find_release(build)
+        olds = {self.builds.find_release(self._get_build(node, build)) for node in nodes}
+        return [
+            f"going from {old} to {new} is unsupported, so a failure may be no defect: {advice}"
+            for old in sorted(filter(None, olds - {new}))
+            if new and (advice := owner.advise_against_upgrade(old, new))
+        ]
 
     def has_order(self, build: Build) -> bool:
         """Return whether the system says in which order its nodes move to a build."""

@@ -202,6 +202,9 @@ class Upgrade(NodeFault[UpgradeParameters]):
         nodes = _choose_nodes(fault, view, build)
         if parameters.only_next:
             nodes = (self._choose_next(nodes, view, build),)
+        # Not in the proof, since an upgrade that fails has none.
+        if self.deployment and (doubts := self.deployment.describe_doubts(nodes, build)):
+            detail["doubts"] = [*doubts]
         return ResolvedFault(fault=fault, nodes=nodes, detail=detail)
 
     def _choose_next(self, nodes: Sequence[str], view: ClusterView, build: Build) -> str:

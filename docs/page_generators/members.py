@@ -48,6 +48,7 @@ _TOPICS: Mapping[type, Mapping[str, tuple[str, ...]]] = {
         ),
         "[upgrades](../guides/deployments.md)": (
             "supports_upgrade",
+            "advise_against_upgrade",
             "find_release",
             "upgrade_order",
             "needs_upgrade_order",

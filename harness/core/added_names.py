@@ -51,6 +51,7 @@ ADDED_NAMES: Mapping[str, tuple[str, ...]] = {
     ),
     "0.11.0": (
         "ConnectedClient.keep_connection",
+        "System.advise_against_upgrade",
         "System.needs_upgrade_order",
         "System.survives_power_cut",
         "System.upgrade_order",

@@ -58,6 +58,15 @@ def read_moves(fault: FaultLife) -> Sequence[RecordedMove] | None:
         return None
 
 
+def read_doubts(fault: FaultLife) -> Sequence[str]:
+    """Return the warnings about those moves of an upgrade that the system advises against."""
+    match fault.resolved:
+        case {"detail": {"doubts": [*doubts]}} if Effect.UPGRADES in fault.effects:
+            return [str(doubt) for doubt in doubts]
+        case _:
+            return ()
+
+
 def read_failed_move(fault: FaultLife) -> FailedMove | None:
     """Return the move at which an upgrade or a rollback failed, if that is why it was missed."""
     match = _FAILED_MOVE.fullmatch(fault.reason or "")

@@ -480,6 +480,13 @@ class System(Plugin):
         """Return whether a rolling upgrade between these versions is supported."""
         return True
 
+    def advise_against_upgrade(self, old: str, new: str) -> str | None:
+        """Return why the makers advise against a change of version that may work, or None.
+
+        Unlike with `supports_upgrade`, the run takes that path, and its report has a warning.
+        """
+        return None
+
     @MemberSpec(may_raise=True)
     def find_release(self, home: str | None) -> str | None:
         """Return the version of the programs in its home, so that `supports_upgrade` covers it."""

@@ -15,6 +15,7 @@ from splitbrain.core.fault import NO_PROOF
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import INFO_CODE, OK_CODE, OPEN, History
 from splitbrain.core.meanings import Meanings
+from splitbrain.core.moves import read_doubts
 from splitbrain.core.operation import ACQUIRE, BUILT_IN, CAS, DECREMENT, RELEASE
 from splitbrain.core.script import read_transcript
 from splitbrain.core.value import canonical
@@ -67,6 +68,8 @@ def settling_warning(evidence: Evidence) -> str | None:
 
 
 def _list_run_warnings(evidence: Evidence) -> Iterator[str]:
+    lives = fault_lives(evidence.faults)
+    yield from dict.fromkeys(doubt for life in lives for doubt in read_doubts(life))
     yield from Facts(evidence.facts).plan_warnings
     if (transcript := read_transcript(evidence.facts)) is not None:
         yield from transcript.warnings
@@ -82,7 +85,7 @@ def _list_run_warnings(evidence: Evidence) -> Iterator[str]:
     if paused_s > 0:
         yield f"the controller was paused for {paused_s:.1f} s of the load of {load_s:.1f} s"
 
-    missed = missed_faults(fault_lives(evidence.faults))
+    missed = missed_faults(lives)
     if missed is not None:
         yield missed
     unsettled = settling_warning(evidence)

@@ -72,6 +72,7 @@ OF_SUBCLASSES = {
 }
 OUTSIDE_RUNS = {
     "supports_upgrade": 2,
+    "advise_against_upgrade": 2,
     "is_upgrade_final": 2,
     "needs_upgrade_order": 2,
     "find_release": 1,

@@ -113,6 +113,26 @@ def test_an_upgrade_that_the_node_did_not_run_is_unknown(
 
 @pytest.mark.thorough
 @pytest.mark.embedded
+@pytest.mark.parametrize("starts", [True, False])
+def test_a_path_against_advice_is_taken_and_the_report_says_so(homes, tmp_path, starts):
+    if not starts:
+        Path(homes[2], "bin/released").write_text("#!/bin/sh\nexit 1\n")
+    faults = schedule(
+        fault("up", "upgrade", 0.3, 0.1, "all"),
+        fault("back", "upgrade", 0.8, 0.1, "all", rollback=True),
+    )
+    plan = make_plan("Doubting", homes, node_count=1, rate_hz=40, time_limit_s=2, schedule=faults)
+    result = execute(plan, store=tmp_path / "store", monitor=NullMonitor())
+
+    assert (result.status is Status.VALID) == starts
+    doubts = [text for text in result.warnings if "unsupported" in text]
+    assert doubts[0].startswith("going from 1 to 2 is unsupported")
+    assert doubts[0].endswith("2 is not made for the data of 1")
+    assert not starts or doubts[1].endswith("1 is not made for the data of 2")
+
+
+@pytest.mark.thorough
+@pytest.mark.embedded
 def test_a_test_finalizes_its_upgrade_and_then_has_no_rollback(homes, tmp_path):
     runner = Runner(cluster="embedded", store=tmp_path / "store", seed=1)
     system = f"{SYSTEMS}:Migrating"

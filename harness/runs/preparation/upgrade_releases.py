@@ -283,7 +283,8 @@ def _list_final_versions(source: ReleaseSource) -> list[str]:
 
 def _select_reachable_versions(versions: list[str], plan: Plan, system: System) -> list[str]:
     """Return the versions to which the system allows an upgrade from the plan's release."""
-    if not implemented(system.supports_upgrade) and not implemented(system.needs_upgrade_order):
+    rules = (system.supports_upgrade, system.needs_upgrade_order, system.advise_against_upgrade)
+    if not any(map(implemented, rules)):
         return versions
     # With `--home` the initial version is unknown to us, so compatibility is left to the user.
     if plan.home and not plan.release:
@@ -297,6 +298,7 @@ def _select_reachable_versions(versions: list[str], plan: Plan, system: System) 
         for version in versions
         if system.supports_upgrade(plan.release, version)
         and not system.needs_upgrade_order(plan.release, version)
+        and not system.advise_against_upgrade(plan.release, version)
     ]
 
 

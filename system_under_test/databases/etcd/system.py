@@ -251,10 +251,15 @@ class Etcd(Database):
 
     def supports_upgrade(self, old: str, new: str) -> bool:
         """Allow patch releases, and one minor release at a time ("Upgrade policy")."""
+        major, minor = parse_series(old)
+        return parse_series(new) in ((major, minor), (major, minor + 1))
+
+    def advise_against_upgrade(self, old: str, new: str) -> str | None:
         major, minor, patch = parse_version(old)
-        if parse_series(new) == (major, minor + 1):
-            return patch >= _LEAST_PATCH_TO_LEAVE.get((major, minor), 0)
-        return parse_series(new) == (major, minor)
+        least = _LEAST_PATCH_TO_LEAVE.get((major, minor), 0)
+        if parse_series(new) > (major, minor) and patch < least:
+            return f"etcd's upgrade checklist asks for {major}.{minor}.{least} or later first"
+        return None
 
     def is_upgrade_final(self, old: str, new: str) -> bool:
         """With its last member the cluster takes a new minor version, and refuses older members."""

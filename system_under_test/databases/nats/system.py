@@ -52,7 +52,11 @@ from splitbrain.system_under_test.databases.shared.database import (
     LevelsBySetting,
 )
 from splitbrain.system_under_test.databases.shared.stale_reads import STALE_READS
-from splitbrain.system_under_test.databases.shared.versions import ask_version, parse_version
+from splitbrain.system_under_test.databases.shared.versions import (
+    ask_version,
+    parse_series,
+    parse_version,
+)
 from splitbrain.util.polling import wait_until
 
 # The ports for traffic between servers, and for their reports over HTTP.
@@ -226,9 +230,14 @@ class Nats(Database):
         return ask_version(self._server())
 
     def supports_upgrade(self, old: str, new: str) -> bool:
-        """Allow later releases, and one patch back ("Upgrading a Cluster")."""
+        """An earlier minor release may be unable to read the streams of a later one."""
+        return parse_series(old) <= parse_series(new)
+
+    def advise_against_upgrade(self, old: str, new: str) -> str | None:
         major, minor, patch = parse_version(old)
-        return parse_version(new) >= (major, minor, patch - 1)
+        if parse_version(new) < (major, minor, patch - 1):
+            return 'NATS goes back only one patch ("Upgrading a Cluster")'
+        return None
 
     def version(self, topology: Topology) -> str:
         return f"NATS {_ask(next(iter(topology.addresses.values())), '/varz')['version']}"

@@ -45,7 +45,7 @@ from splitbrain.system_under_test.databases.shared.sql import (
     initial_accounts,
 )
 from splitbrain.system_under_test.databases.shared.stale_reads import STALE_READS
-from splitbrain.system_under_test.databases.shared.versions import ask_version, parse_version
+from splitbrain.system_under_test.databases.shared.versions import ask_version
 
 PROGRAMS = ("postgres", "initdb", "pg_basebackup", "pg_isready")
 _ANSWER_LIMIT_S = 1.0
@@ -151,8 +151,8 @@ class Postgres(Database):
     def supports_upgrade(self, old: str, new: str) -> bool:
         """A server starts only on the data of its own major release."""
         # Before 10, a major release had two numbers, such as 9.6.
-        numbers = 1 if parse_version(old) >= (10, 0, 0) else 2
-        return parse_version(old)[:numbers] == parse_version(new)[:numbers]
+        numbers = 2 if old.startswith(("8.", "9.")) else 1
+        return old.split(".")[:numbers] == new.split(".")[:numbers]
 
     # The values that a hunt may try for each option.
     def drawable_options(self, workload: str) -> Mapping[str, Sequence[Value]]:

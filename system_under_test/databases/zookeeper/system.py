@@ -220,11 +220,15 @@ class ZooKeeper(Database):
         return find_version(next(jars.glob("zookeeper-[0-9]*.jar")).name)
 
     def supports_upgrade(self, old: str, new: str) -> bool:
-        """Allow no earlier minor release. The way out of 3.4 leads from 3.4.6 to 3.5.6 or later."""
-        if parse_series(old) < (3, 5) <= parse_series(new):
-            # Before 3.5.6 there is no `snapshot.trust.empty`.
-            return parse_version(old) >= (3, 4, 6) and parse_version(new) >= (3, 5, 6)
+        """Allow no earlier minor release, and 3.5 or later only from 3.4.6 on."""
+        if parse_version(old) < (3, 4, 6) and parse_series(new) >= (3, 5):
+            return False
         return parse_series(old) <= parse_series(new)
+
+    def advise_against_upgrade(self, old: str, new: str) -> str | None:
+        if parse_series(old) < (3, 5) <= parse_series(new) and parse_version(new) < (3, 5, 6):
+            return "before 3.5.6, ZooKeeper cannot start on data of 3.4 without a snapshot"
+        return None
 
     def version(self, topology: Topology) -> str:
         state = next(iter(_states(topology).values()))

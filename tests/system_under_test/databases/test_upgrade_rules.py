@@ -17,12 +17,8 @@ from splitbrain.system_under_test.databases.shared.versions import ask_version
 @pytest.mark.parametrize(
     ("name", "allowed", "forbidden"),
     [
-        (
-            "etcd",
-            "3.4.0>3.5.0 3.5.26>3.6.0 3.6.11>3.7.0 3.5.9>3.5.16 3.7.5>3.7.4",
-            "3.5.25>3.6.18 3.6.10>3.7.5 3.5.37>3.7.0 3.7.0>3.6.18",
-        ),
-        ("postgres", "17.9>17.10 17.10>17.9 9.6.3>9.6.9", "17.10>18.6 9.5.4>9.6.9 9.6.9>10.6"),
+        ("etcd", "3.4.0>3.5.0 3.5.9>3.6.0 3.7.5>3.7.4", "3.5.37>3.7.0 3.7.0>3.6.18"),
+        ("postgres", "17>17.10 17.10>17.9 9.6.3>9.6.9", "17.10>18.6 9.5.4>9.6.9 9.6.9>10.6"),
         (
             "mongodb",
             "7.0.34>8.0.23 4.4.1>5.0.3 8.0.23>8.3.7",
@@ -36,12 +32,8 @@ from splitbrain.system_under_test.databases.shared.versions import ask_version
         ("mysql", "8.0.33>8.4.2 8.4.0>9.6.0 8.4.2>8.4.0", "8.3.0>9.0.1 9.6.0>9.5.0 8.0.33>8.0.32"),
         ("kafka", "3.3.1>4.4.0", "3.2.3>4.0.0 4.4.0>4.3.2"),
         ("cassandra", "4.0.1>5.0.9", "3.11.17>5.0.9 5.0.9>4.1.3"),
-        (
-            "zookeeper",
-            "3.4.6>3.5.6 3.4.5>3.4.14 3.5.5>3.5.6 3.8.4>3.10.0",
-            "3.4.5>3.5.10 3.4.14>3.5.5 3.10.0>3.9.7",
-        ),
-        ("nats", "2.12.15>2.14.0 2.14.0>2.14.9 2.14.1>2.14.0", "2.14.2>2.14.0 2.10.0>2.9.25"),
+        ("zookeeper", "3.4.6>3.5.5 3.4.5>3.4.14 3.8.4>3.10.0", "3.4.5>3.5.10 3.10.0>3.9.7"),
+        ("nats", "2.12.15>2.14.0 2.14.2>2.14.0", "2.10.0>2.9.25"),
         ("redis", "8.6.0>8.6.2 8.6.2>8.6.0 7.4.7>8.8.0", "8.8.0>8.6.2"),
         ("galera", "10.11.6>11.4.2", "11.4.2>10.11.6"),
     ],
@@ -50,6 +42,22 @@ def test_a_database_allows_only_its_documented_paths(name, allowed, forbidden):
     system = catalog.system(name, {}, seed=0)
     pairs = f"{allowed} {forbidden}".split()
     assert [pair for pair in pairs if system.supports_upgrade(*pair.split(">"))] == allowed.split()
+
+
+@pytest.mark.parametrize(
+    ("name", "documented", "doubtful"),
+    [
+        ("etcd", "3.4.0>3.5.0 3.5.26>3.6.0 3.6.11>3.7.0 3.5.9>3.5.16", "3.5.25>3.6.1 3.6.10>3.7.5"),
+        ("zookeeper", "3.4.6>3.5.6 3.4.5>3.4.14 3.5.4>3.5.5", "3.4.14>3.5.5"),
+        ("nats", "2.12.15>2.14.0 2.14.0>2.14.9 2.14.1>2.14.0", "2.14.2>2.14.0"),
+    ],
+)
+def test_a_path_that_may_work_against_the_documents_only_gets_advice(name, documented, doubtful):
+    system = catalog.system(name, {}, seed=0)
+    pairs = [pair.split(">") for pair in f"{documented} {doubtful}".split()]
+    assert all(system.supports_upgrade(*pair) for pair in pairs)
+    advised = [">".join(pair) for pair in pairs if system.advise_against_upgrade(*pair)]
+    assert advised == doubtful.split()
 
 
 @pytest.mark.parametrize(

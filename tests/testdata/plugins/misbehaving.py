@@ -92,6 +92,9 @@ class System:
     def supports_upgrade(self, old, new):
         return True
 
+    def advise_against_upgrade(self, old, new):
+        return None
+
     def needs_upgrade_order(self, old, new):
         return False
 

@@ -196,6 +196,16 @@ class Migrating(FromHome):
         topology.host("n1").put(self.find_release(self.home).encode(), f"{DATA}/migrated")
 
 
+class Doubting(FromHome):
+    """Its homes are named like v1, and it advises against each change of release."""
+
+    def find_release(self, home):
+        return Path(home).name.removeprefix("v")
+
+    def advise_against_upgrade(self, old, new):
+        return f"{new} is not made for the data of {old}"
+
+
 class InOrder(FromHome):
     """Its homes are named like v1, and n2 leads. Only followers may be ahead with v3."""
 
