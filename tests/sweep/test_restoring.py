@@ -24,7 +24,8 @@ def data(tmp_path, monkeypatch):
 def restore(data, files, contents=None):
     """files: by their path within the data directory, the further fields of each."""
     usual = {"kind": "file", "mode": 0o600, "owner": (data.stat().st_uid, data.stat().st_gid)}
-    stored = tuple(StoredFile(path=f"{data}/{name}", **usual | files[name]) for name in files)
+    pairs = files.items() if isinstance(files, dict) else files
+    stored = tuple(StoredFile(path=f"{data}/{name}", **usual | fields) for name, fields in pairs)
     image = msgspec.to_builtins(NodeImage(stored, contents or {}))
     restoring.restore({"folders": {str(data): "db"}, **image})
 
@@ -46,6 +47,11 @@ def test_what_a_daemon_has_changed_is_written_again_and_nothing_else(data):
     [
         {"../beside": {"kind": "folder"}},
         {"link": {"kind": "symlink", "target": ".."}, "link/beside": {"kind": "folder"}},
+        [
+            ("link", {"kind": "symlink", "target": ".."}),
+            ("link", {"kind": "folder", "mode": 0o700}),
+            ("link/beside", {"kind": "folder"}),
+        ],
     ],
 )
 def test_an_image_that_leaves_the_data_directory_changes_nothing(data, files):
@@ -54,3 +60,13 @@ def test_an_image_that_leaves_the_data_directory_changes_nothing(data, files):
         restore(data, files)
     assert [it.name for it in data.iterdir()] == ["log"]
     assert not (data.parent / "beside").exists()
+
+
+def test_a_second_name_of_a_link_changes_no_mode_behind_it(data):
+    (beside := data.parent / "beside").touch(0o400)
+    link = {"kind": "symlink", "target": str(beside)}
+    with pytest.raises(RefusedError, match="in none of the `data_dirs`"):
+        restore(data, {"link": link, "same": {"same_as": f"{data}/link"}})
+    restore(data, {"link": link, "same": {**link, "same_as": f"{data}/link"}})
+    assert (data / "same").is_symlink()
+    assert beside.stat().st_mode & 0o777 == 0o400

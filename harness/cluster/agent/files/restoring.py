@@ -59,16 +59,18 @@ def restore(request: dict[str, Any]) -> dict[str, Any]:
 
 def _require_within(files: list[dict[str, Any]], roots: set[str]) -> None:
     """Require that no path leaves the data directories, not even through a symbolic link."""
-    folders = set(roots)
-    plain_files: set[str] = set()
+    kinds = dict.fromkeys(roots, "folder")
     for file in files:
         path = file["path"]
         parent, name = os.path.split(path)
         is_root = path in roots and file["kind"] == "folder"
-        is_inside = path not in folders and parent in folders and name not in ("", ".", "..")
-        if not (is_root or is_inside) or file.get("same_as") not in (None, *plain_files):
+        is_new = path not in kinds and name not in ("", ".", "..")
+        is_inside = is_new and kinds.get(parent) == "folder"
+        # A "file" that is a hard link of a symbolic link would get its mode through that link.
+        is_alike = "same_as" not in file or kinds.get(file["same_as"]) == file["kind"]
+        if not ((is_root or is_inside) and is_alike):
             raise RefusedError(f"the image has {path}, which is in none of the `data_dirs`")
-        (folders if file["kind"] == "folder" else plain_files).add(path)
+        kinds[path] = file["kind"]
 
 
 def _keep_contents(new: dict[str, str], digests: set[str]) -> None:
