@@ -143,6 +143,7 @@ async def scenario(cluster: AsyncCluster) -> None:
         operation.result = 1
     await (await cluster.kill(old, silent=True)).heal(wait=False)
     await (await cluster.file_crash(old, wait=False)).wait()
+    await (await cluster.inject("file-error", old, call="sync", wait=False)).wait()
     assert_type((await cluster.run(old, "ls")).stdout, str)
     assert_type(await cluster.host(old).get("/etc/hosts"), bytes)
     assert_type(await cluster.wait_until(cluster.leader), str)
@@ -162,6 +163,8 @@ async def scenario(cluster: AsyncCluster) -> None:
 def run(cluster: LiveCluster) -> None:
     asyncio.run(scenario(cluster.aio))
     asyncio.run(cluster.aio.kill("n1"))
+    cluster.inject("file-error", "n1", wait=False).wait()
+    cluster.inject("file-error", "n1").wait()  # wrong
     cluster.aio.kil("n1")  # wrong
 """
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
         overload,
     )
 
+    from splitbrain.core.nemesis import Nemesis
     from splitbrain.core.value import Value
     from splitbrain.pytest_plugin.results import Checked
     from splitbrain.pytest_plugin.steps import fault_parameters as parameters
@@ -193,7 +194,6 @@ if TYPE_CHECKING:
         disk = _entering(ClusterCalls.disk, AsyncFault)
         dns = _entering(ClusterCalls.dns, AsyncFault)
         fsync = _entering(ClusterCalls.fsync, AsyncFault)
-        inject = _entering(ClusterCalls.inject, AsyncFault)
         kill = _entering(ClusterCalls.kill, AsyncFault)
         membership = _entering(ClusterCalls.membership, AsyncFault)
         packets = _entering(ClusterCalls.packets, AsyncFault)
@@ -212,6 +212,26 @@ if TYPE_CHECKING:
         stress = _entering(ClusterCalls.stress, AsyncFault)
         upgrade = _entering(ClusterCalls.upgrade, AsyncFault)
         wipe = _entering(ClusterCalls.wipe, AsyncFault)
+
+        @overload
+        def inject(
+            self,
+            nemesis: str,
+            /,
+            *nodes: str,
+            wait: Literal[False],
+            require_proof: bool = True,
+            **params: object,
+        ) -> _Entering[AsyncArmedFault]: ...
+        @overload
+        def inject(
+            self,
+            nemesis: type[Nemesis] | Nemesis | str,
+            /,
+            *nodes: str,
+            require_proof: bool = True,
+            **params: object,
+        ) -> _Entering[AsyncFault]: ...
 
         @overload
         def failpoint(

@@ -136,6 +136,27 @@ class FaultCalls(TakesSteps):
         self._fault_counts = Counter[str]()
         self._counts_lock = threading.Lock()
 
+    @overload
+    def inject(
+        self,
+        nemesis: str,
+        /,
+        *nodes: str,
+        wait: Literal[False],
+        require_proof: bool = True,
+        **params: object,
+    ) -> ArmedFault: ...
+
+    @overload
+    def inject(
+        self,
+        nemesis: type[Nemesis] | Nemesis | str,
+        /,
+        *nodes: str,
+        require_proof: bool = True,
+        **params: object,
+    ) -> ActiveFault: ...
+
     def inject(
         self,
         nemesis: type[Nemesis] | Nemesis | str,
