@@ -480,10 +480,9 @@ def _read_objectives(items: tuple[str, ...], replay: object) -> dict[str, Value]
     for source in sources:
         for name, count in Counter(item.partition("=")[0] for item in set(source)).items():
             if count > 1:
-                raise UsageError(
-                    f"--objective {name} is given twice, but a run has only one set of limits",
-                    advice="declare the other as the system's `objectives`, or use `require`",
-                )
+                advice = "declare the other as the system's `objectives`, or use `require`"
+                warning = f"--objective {name} is given twice, and only the last counts: {advice}"
+                click.echo(f"warning: {warning}", err=True)
         values = add_objective_values(values, named_values("--objective", source))
     return values
 

@@ -54,9 +54,9 @@ def read_objectives(*items: str) -> dict[str, object]:
         return _read_objectives(context.params["objectives"], replay=None)
 
 
-def test_objectives_of_all_sources_add_up_or_are_refused(folder, monkeypatch):
-    with pytest.raises(UsageError, match="f is given twice"):
-        read_objectives("f=write", "max_failed=0", "f=read", "p99_ms=9")
+def test_objectives_of_all_sources_add_up_or_are_refused(folder, monkeypatch, capsys):
+    assert read_objectives("p99_ms=5", "p99_ms=9") == {"p99_ms": 9}
+    assert "warning: --objective p99_ms is given twice" in capsys.readouterr().err
 
     (folder / "splitbrain.toml").write_text("[objective]\nmax_failed = 0\np99_ms = 9\n")
     assert read_objectives() == {"max_failed": 0, "p99_ms": 9}
