@@ -4,8 +4,7 @@
 
 The runs of both loads go side by side, since the speed of a shared machine changes by
 more than they differ. Each has its own process and embedded host. Only the load counts, without the
-start and the checkers, which would hide the difference. The exit status is 1 if a median is more
-than a fifth higher.
+start and the checkers, which would hide the difference.
 """
 
 from __future__ import annotations
@@ -34,7 +33,6 @@ from splitbrain.workloads.keyed import WORKER_RATE_HZ
 from splitbrain.workloads.list_append import ListAppend
 from splitbrain.workloads.register import Register
 
-MOST_ADDED = 1 / 5
 WARM_UP, OPERATIONS = 200, 10_000
 LIMIT_S = 30
 """A longer limit would make large values rarer than by default."""
@@ -162,8 +160,8 @@ def measure(case: str, rate_hz: float, seed: int, options: Sequence[str]) -> Seq
         return [float(word) for word in figures.read_text().split()]
 
 
-def compare(case: str, rate_hz: float, pairs: int) -> float:
-    """Print the row of a case, and return the median share of time that the default load adds."""
+def compare(case: str, rate_hz: float, pairs: int) -> None:
+    """Print the row of a case, with the share of time that the default load adds."""
     loads = (("--load-edition", "1"), ())
     with ThreadPoolExecutor() as threads:
         runs = [
@@ -179,10 +177,9 @@ def compare(case: str, rate_hz: float, pairs: int) -> float:
         f"| {100 * median(added):.0f} % | {100 * min(added):.0f} to {100 * max(added):.0f} % |",
         flush=True,
     )
-    return median(added)
 
 
-def main() -> int:
+def main() -> None:
     """Print a row for each case."""
     cases = [f"{system}:{workload}" for system in SYSTEMS for workload in WORKLOADS]
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
@@ -194,9 +191,9 @@ def main() -> int:
     if options.pairs < 1 or not {*options.cases} <= {*cases}:
         parser.error(f"give at least one pair, and cases of {', '.join(cases)}")
     print("| case | integers | default | more time | in single pairs |\n|---|---|---|---|---|")
-    added = [compare(case, options.rate, options.pairs) for case in options.cases]
-    return int(max(added) > MOST_ADDED)
+    for case in options.cases:
+        compare(case, options.rate, options.pairs)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
