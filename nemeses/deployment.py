@@ -118,7 +118,7 @@ class Deployment:
         new = self.builds.find_release(build)
         olds = {self.builds.find_release(self._get_build(node, build)) for node in nodes}
         return [
-            f"going from {old} to {new} is unsupported, so a failure may be no defect: {advice}"
+            f"going from {old} to {new} is not advised, so a failure may be no defect: {advice}"
             for old in sorted(filter(None, olds - {new}))
             if new and (advice := owner.advise_against_upgrade(old, new))
         ]

@@ -139,3 +139,11 @@ def test_random_upgrades_of_redis_stay_within_its_minor_release(monkeypatch):
     plan = Plan(system="redis", workload="register", release="7.4.0")
     system = catalog.system("redis", {}, seed=0)
     assert upgrade_releases._find_newest_release(plan, system) == "7.4.7"
+
+
+@pytest.mark.parametrize("versions", ["2.10.22 2.11.17 2.15.4", "2.10.22 2.15.4"])
+def test_random_upgrades_go_against_advice_only_if_nothing_else_is_newer(monkeypatch, versions):
+    monkeypatch.setattr(upgrade_releases, "_list_final_versions", lambda _: versions.split())
+    plan = Plan(system="nats", workload="register", release="2.10.22")
+    system = catalog.system("nats", {}, seed=0)
+    assert upgrade_releases._find_newest_release(plan, system) == versions.split()[1]

@@ -125,8 +125,8 @@ def test_a_path_against_advice_is_taken_and_the_report_says_so(homes, tmp_path, 
     result = execute(plan, store=tmp_path / "store", monitor=NullMonitor())
 
     assert (result.status is Status.VALID) == starts
-    doubts = [text for text in result.warnings if "unsupported" in text]
-    assert doubts[0].startswith("going from 1 to 2 is unsupported")
+    doubts = [text for text in result.warnings if "not advised" in text]
+    assert doubts[0].startswith("going from 1 to 2 is not advised")
     assert doubts[0].endswith("2 is not made for the data of 1")
     assert not starts or doubts[1].endswith("1 is not made for the data of 2")
 

@@ -256,7 +256,18 @@ def _find_newest_release(plan: Plan, system: System) -> str:
     reachable = _select_reachable_versions(versions, plan, system)
     if not reachable or reachable[-1] == plan.release:
         raise _make_no_upgrade_error(versions, plan, system)
+
+    # Prefer a newer version that the system does not advise against.
+    if (old := plan.release) is not None:
+        for new in reversed(reachable):
+            is_newer = _split_version(new) > _split_version(old)
+            if is_newer and not system.advise_against_upgrade(old, new):
+                return new
     return reachable[-1]
+
+
+def _split_version(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def _list_final_versions(source: ReleaseSource) -> list[str]:
@@ -278,13 +289,12 @@ def _list_final_versions(source: ReleaseSource) -> list[str]:
     if not versions:
         message = f"{source.origin} lists no releases of {source.program}"
         raise UsageError(message, advice='name one in the fault: "params": {"release": "1.2.3"}')
-    return sorted(versions, key=lambda version: [*map(int, version.split("."))])
+    return sorted(versions, key=_split_version)
 
 
 def _select_reachable_versions(versions: list[str], plan: Plan, system: System) -> list[str]:
     """Return the versions to which the system allows an upgrade from the plan's release."""
-    rules = (system.supports_upgrade, system.needs_upgrade_order, system.advise_against_upgrade)
-    if not any(map(implemented, rules)):
+    if not implemented(system.supports_upgrade) and not implemented(system.needs_upgrade_order):
         return versions
     # With `--home` the initial version is unknown to us, so compatibility is left to the user.
     if plan.home and not plan.release:
@@ -298,7 +308,6 @@ def _select_reachable_versions(versions: list[str], plan: Plan, system: System) 
         for version in versions
         if system.supports_upgrade(plan.release, version)
         and not system.needs_upgrade_order(plan.release, version)
-        and not system.advise_against_upgrade(plan.release, version)
     ]
 
 

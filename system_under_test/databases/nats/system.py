@@ -237,6 +237,9 @@ class Nats(Database):
         major, minor, patch = parse_version(old)
         if parse_version(new) < (major, minor, patch - 1):
             return 'NATS goes back only one patch ("Upgrading a Cluster")'
+        following = (2, 14) if (major, minor) == (2, 12) else (major, minor + 1)  # there is no 2.13
+        if parse_series(new) > following:
+            return "each upgrade guide of NATS begins at the minor release before it"
         return None
 
     def version(self, topology: Topology) -> str:

@@ -49,7 +49,11 @@ def test_a_database_allows_only_its_documented_paths(name, allowed, forbidden):
     [
         ("etcd", "3.4.0>3.5.0 3.5.26>3.6.0 3.6.11>3.7.0 3.5.9>3.5.16", "3.5.25>3.6.1 3.6.10>3.7.5"),
         ("zookeeper", "3.4.6>3.5.6 3.4.5>3.4.14 3.5.4>3.5.5", "3.4.14>3.5.5"),
-        ("nats", "2.12.15>2.14.0 2.14.0>2.14.9 2.14.1>2.14.0", "2.14.2>2.14.0"),
+        (
+            "nats",
+            "2.10.22>2.11.17 2.12.15>2.14.0 2.14.0>2.14.9 2.14.1>2.14.0",
+            "2.14.2>2.14.0 2.10.22>2.12.0 2.12.15>2.15.4",
+        ),
     ],
 )
 def test_a_path_that_may_work_against_the_documents_only_gets_advice(name, documented, doubtful):
