@@ -115,12 +115,12 @@ def test_an_upgrade_that_the_node_did_not_run_is_unknown(
 @pytest.mark.embedded
 @pytest.mark.parametrize("starts", [True, False])
 def test_a_path_against_advice_is_taken_and_the_report_says_so(homes, tmp_path, starts):
-    if not starts:
+    moves = [fault("up", "upgrade", 0.3, 0.1, "all")]
+    if starts:
+        moves.append(fault("back", "upgrade", 0.8, 0.1, "all", rollback=True))
+    else:
         Path(homes[2], "bin/released").write_text("#!/bin/sh\nexit 1\n")
-    faults = schedule(
-        fault("up", "upgrade", 0.3, 0.1, "all"),
-        fault("back", "upgrade", 0.8, 0.1, "all", rollback=True),
-    )
+    faults = schedule(*moves)
     plan = make_plan("Doubting", homes, node_count=1, rate_hz=40, time_limit_s=2, schedule=faults)
     result = execute(plan, store=tmp_path / "store", monitor=NullMonitor())
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import subprocess
 import sys
 import tempfile
@@ -59,6 +60,8 @@ async def retry(step: Callable[[], Awaitable[Any]]) -> Any:  # noqa: ANN401
 
 async def create_stream() -> None:
     """Create a stream with a replica on each server."""
+    for node in NODES:
+        socket.create_connection(("127.0.0.1", 4220 + node)).close()  # nats-py would log a refusal
     async with await nats.connect("127.0.0.1:4221") as connection:
         await connection.jetstream(timeout=1).add_stream(name="s", subjects=["*"], num_replicas=3)
 
