@@ -123,9 +123,10 @@ def _draw_diagram(sweep: Sweep, kind: str) -> Diagram:
     lanes = _order_lanes(points)
 
     windows = _mark_windows(sweep, trials_by_row)
+    findings = {name: at for at, it in enumerate(sweep.findings, 1) for name in it.trials}
     rows = [
         _describe_point(point, before, lanes)
-        | {"number": number, "window": window, "cells": _list_cells(trials, faults)}
+        | {"number": number, "window": window, "cells": _list_cells(trials, faults, findings)}
         for (number, point), before, trials, window in zip(
             numbered, [None, *points[:-1]], trials_by_row, windows, strict=True
         )
@@ -163,11 +164,10 @@ def _mark_windows(
     """Return for each row the finding in whose window it lies. An accepted one gives way."""
     windows: list[Mapping[str, object] | None] = [None] * len(trials_by_row)
     row_by_trial = {trial.name: at for at, trials in enumerate(trials_by_row) for trial in trials}
-    numbered = sorted(enumerate(sweep.findings, 1), key=lambda it: it[1].accepted is None)
-    for number, finding in numbered:
+    for finding in sorted(sweep.findings, key=lambda it: it.accepted is None):
         if rows := [row_by_trial[name] for name in finding.trials if name in row_by_trial]:
             for at in range(min(rows), max(rows) + 1):
-                windows[at] = {"number": number, "is_accepted": finding.accepted is not None}
+                windows[at] = {"is_accepted": finding.accepted is not None}
     return windows
 
 
@@ -205,19 +205,25 @@ def _describe_point(point: Point, before: Point | None, lanes: Sequence[str]) ->
     }
 
 
-def _list_cells(trials: Sequence[Trial], faults: Sequence[str]) -> list[object]:
-    """Return the trial of each fault, or None if the fault does not apply to the point."""
-    by_fault = {trial.fault: _describe_trial(trial) for trial in trials}
+def _list_cells(
+    trials: Sequence[Trial], faults: Sequence[str], findings: Mapping[str, int]
+) -> list[object]:
+    """Return the trial of each fault, or None if the fault does not apply to the point.
+
+    findings: the number of each failed trial's finding.
+    """
+    by_fault = {trial.fault: _describe_trial(trial, findings.get(trial.name)) for trial in trials}
     return [by_fault.get(fault) for fault in faults]
 
 
-def _describe_trial(trial: Trial) -> Mapping[str, object]:
+def _describe_trial(trial: Trial, finding: int | None) -> Mapping[str, object]:
     links = (describe_try(failure) for failure in trial.failures)
     return {
         "fault": name_fault(trial.fault),
         "option": f"--splitbrain-sweep={UNICODE.argument(trial.name)}",
         "mark": MARKS[trial.outcome],
-        "rate": trial.rate if trial.failures else "",
+        "rate": trial.rate if any(not it.is_final for it in trial.failures) else "",
+        "finding": finding,
         "link": next(filter(None, (it["page"] or it["output"] for it in links)), None),
         "tries": [describe_try(it) for it in trial.tries if it.text or it.remark or it.run],
     }

@@ -53,7 +53,7 @@ def _describe_finding(sweep: Sweep, number: int) -> Mapping[str, object]:
         "number": number,
         "name": UNICODE.text(finding.name, TEXT_LIMIT),
         "failure": describe_try(finding.failure),
-        "rate": UNICODE.text(finding.rate, TEXT_LIMIT),
+        "rate": "" if finding.failure.is_final else UNICODE.text(finding.rate, TEXT_LIMIT),
         "window": _describe_window(sweep, finding),
         "repeat": UNICODE.text(finding.repeat),
         "accepted": None if accepted is None else UNICODE.text(accepted, TEXT_LIMIT),

@@ -93,6 +93,25 @@ def test_a_timeout_on_an_overloaded_machine_says_so():
     )
 
 
+def test_each_failed_trial_names_its_own_finding_where_windows_overlap():
+    sweep = make_sweep(4, (4,))
+    kill = Trial(fault="kill", point="p4", outcome=Outcome.FAILED, tries=[FAILURE])
+    second = structs.replace(sweep.findings[0], trials=[kill.name])
+    words = read_words(
+        structs.replace(sweep, trials=[*sweep.trials, kill], findings=[*sweep.findings, second])
+    )
+    assert "reply lost: failed 1 of 1 times finding 1 " in words
+    assert "kill: failed 1 of 1 times finding 2 " in words
+
+
+def test_a_failure_that_is_not_repeated_has_no_rate():
+    sweep = make_sweep(1, (1,))
+    final = structs.replace(FAILURE, is_final=True)
+    trials = [structs.replace(sweep.trials[0], tries=[final])]
+    findings = [structs.replace(sweep.findings[0], failure=final)]
+    assert "times" not in read_words(structs.replace(sweep, trials=trials, findings=findings))
+
+
 def test_a_sweep_without_points_says_why():
     words = read_words(Sweep(test="test_pay", problem="the test sent no message"))
     assert "unknown Sweep of test_pay the test sent no message" in words
