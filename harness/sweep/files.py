@@ -75,7 +75,8 @@ class Files:
         if trials and not notes.has_check:
             if not (Facts(survey.evidence.facts).has_workload and survey.evidence.history):
                 not_swept.append(
-                    "the data after a crash: only the start was checked; pass after_crash= to start"
+                    "the data after a crash: only the start was checked; "
+                    "pass after_crash to splitbrain.start()"
                 )
             elif survey.recording.write is None:
                 not_swept.append("writes after a crash, since the workload can repeat none")

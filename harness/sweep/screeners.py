@@ -73,7 +73,10 @@ class Screeners:
             recovery = cluster.screen(survey, crash, patience_s)
         except (EOFError, OSError):
             cluster.hang_up()
-            return cluster.process.result()
+            ending = cluster.process.result()
+            if bench.is_stopped():  # then its run, with all its images, explains nothing
+                shutil.rmtree(cluster.bench.folder, ignore_errors=True)
+            return ending
         with self._lock:
             self._idle.append(cluster)
         return recovery
