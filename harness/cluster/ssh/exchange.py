@@ -213,8 +213,10 @@ class LineExchange:
 
     def send(self, data: bytes, call: Call) -> None:
         try:
-            self._channel.settimeout(max(0.01, call.remaining_s()))
-            self._channel.sendall(data)
+            # `sendall` copies all the rest after each packet, so it gets only a piece at a time.
+            for position in range(0, len(data), _PIECE_BYTES):
+                self._channel.settimeout(max(0.01, call.remaining_s()))
+                self._channel.sendall(data[position : position + _PIECE_BYTES])
         except (OSError, EOFError, paramiko.SSHException) as error:
             raise call.make_connection_error(error) from error
 
