@@ -85,7 +85,7 @@ class Cluster:
     interrupt: Callable[[], None] | None = None
     """A method that makes pending waits for hosts fail soon; another thread calls it."""
     observe: Callable[[str, Mapping[str, Any]], Any] | None = None
-    """Optional method that sends a request to a node's observer of traffic and file operations."""
+    """Optional method that sends a request to a node's observer of traffic and data folders."""
     watch_replies: Callable[[ExitStack], Callable[[], Mapping[str, bool]]] | None = None
     """Optional method that watches the packets to clients until the stack is closed. It returns a
     function that reports which nodes have sent any."""

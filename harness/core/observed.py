@@ -1,12 +1,9 @@
-"""What a run has found out by watching its system: data directories, file operations, the leader.
+"""What a run has found out by watching its system: the data directories and the leader.
 
 Hunts use these observations to aim faults at a system that declares little. They are guesses, so
-no checker may rely on them. A trap (`FileTrap`) crashes a daemon at one of its file operations.
-
-For example, the daemon "db" may be seen to sync "wal-*" 900 times, and to rename "snapshot" twice.
-These are two `FileOperation`s. The rare one is listed first, since a crash at a random time would
-hardly ever hit it. If a daemon does not declare its data directories, they are *inferred* from the
-files that it writes. A hunt combines the observations of all its runs with `Observed.merged`.
+no checker may rely on them. If a daemon does not declare its data directories, they are *inferred*
+from the files that it writes. A hunt combines the observations of all its runs with
+`Observed.merged`.
 """
 
 from __future__ import annotations
@@ -19,47 +16,11 @@ import msgspec
 
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import read_record
-from splitbrain.core.value import Value
 
 REACHED_BY_CLIENTS_FACT = "reached_by_clients"
 """The name of the fact that says for each node whether it sent the clients any packet."""
 OBSERVED_FACT = "observed"
 """The name of the fact that holds `Observed`."""
-
-_START_UP_SHARE = 0.75
-"""A file operation belongs to a daemon's start-up if more than this share of its calls came during
-one. Ordinary operations stay below that, even under frequent restarts."""
-
-
-class FileOperation(msgspec.Struct, frozen=True):
-    """A call of a daemon on the files that match a pattern, as in `FileTrap`."""
-
-    daemon: str
-    call: str
-    files: str
-    count: int = 1
-    """How often it was seen. Calls in quick succession count as one."""
-    # To trap such an operation, a fault has to restart the daemon.
-    at_start: bool = False
-    """Whether it was seen mostly while the daemon was starting, so that a restart brings it."""
-    count_at_start: int | None = None
-    """How many of the calls came during a start. It is None if `at_start` already tells:
-
-        calls during a start  at_start  count_at_start
-        0 of 10               False     None
-        3 of 10               False     3
-        9 of 10               True      9
-        10 of 10              True      None
-    """
-
-    @property
-    def name(self) -> str:
-        return f"{self.call} {self.files}"
-
-    def params(self, *, after: bool = False, wait_s: float = 3.0) -> dict[str, Value]:
-        """Return the parameters with which `file-crash` or `file-power` crashes there."""
-        trap = {name: getattr(self, name) for name in ("daemon", "call", "files", "at_start")}
-        return {**trap, "after": after, "wait_s": wait_s}
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,8 +28,6 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     data_dirs: Mapping[str, tuple[str, ...]] = {}
     """The inferred data directories by daemon, as in `Plan`; none if a daemon wrote no data."""
-    file_operations: tuple[FileOperation, ...] = ()
-    """The rarest first."""
     guesses: Mapping[str, int] = {}
     """How often the leader was guessed in each way: from the traffic of "peers", from that of
     "clients", or, if no node stood out, by taking the nodes in "turn"."""
@@ -78,9 +37,6 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """The daemons that declared their data directories in the latest run."""
     on_lasting_hosts: bool = False
     """Whether the hosts outlive runs; `data_dirs` then has only what daemons have created."""
-    untrappable: Mapping[str, str] = {}
-    """By name, the file operations at which no trap can be set, each with the reason. They are left
-    out of `file_operations`."""
     daemons: Mapping[str, tuple[str, ...]] = {}
     """The names of each role's daemons."""
 
@@ -96,6 +52,11 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the system reported its leader, or traffic showed it."""
         # No guesses are made for a system that reports its leader.
         return not self.guesses or self.traffic_shows_leader
+
+    @property
+    def has_files(self) -> bool:
+        """Whether any daemon is known to keep data in files."""
+        return bool(self.declared) or any(self.data_dirs.values())
 
     @property
     def has_directory(self) -> bool:
@@ -121,37 +82,26 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
             data_dirs={
                 name: paths for name, paths in self.data_dirs.items() if name in role_daemons
             },
-            file_operations=tuple(
-                operation for operation in self.file_operations if operation.daemon in role_daemons
-            ),
             declared=tuple(name for name in self.declared if name in role_daemons),
         )
 
     def merged(self, other: Observed) -> Observed:
         """Return the observations of both; `other` has the later ones.
 
-        The counts of equal file operations are added up, and so are the guesses. Inferred data
-        directories are united, except for daemons that now declare their own.
+        The guesses are added up. Inferred data directories are united, except for daemons that now
+        declare their own.
         """
         if other.on_lasting_hosts and not self.on_lasting_hosts:
             # Discard the earlier observations. Release 0.4.0 did not set this flag, and on such
             # hosts it mistook the files of other programs for the system's data.
             return other
 
-        untrappable = {**self.untrappable, **other.untrappable}
-        trappable_operations = [
-            operation
-            for operation in (*self.file_operations, *other.file_operations)
-            if operation.name not in untrappable
-        ]
         return Observed(
             data_dirs=_merge_data_dirs(self, other),
-            file_operations=_merge_equal_operations(trappable_operations),
             guesses=dict(Counter(self.guesses) + Counter(other.guesses)),
             reason=other.reason or self.reason,
             declared=other.declared,
             on_lasting_hosts=self.on_lasting_hosts,
-            untrappable=untrappable,
             daemons={**self.daemons, **other.daemons},
         )
 
@@ -169,35 +119,6 @@ def _merge_data_dirs(earlier: Observed, later: Observed) -> dict[str, tuple[str,
         paths = {*earlier.data_dirs.get(daemon, ()), *later.data_dirs.get(daemon, ())}
         data_dirs[daemon] = _drop_nested_paths(paths)
     return data_dirs
-
-
-def _merge_equal_operations(operations: list[FileOperation]) -> tuple[FileOperation, ...]:
-    """Return each distinct operation once with its total count, the rarest first."""
-    groups: dict[tuple[str, str, str], list[FileOperation]] = {}
-    for operation in operations:
-        identity = (operation.daemon, operation.call, operation.files)
-        groups.setdefault(identity, []).append(operation)
-
-    totals = [_add_counts(groups[identity]) for identity in sorted(groups)]
-    return tuple(sorted(totals, key=lambda operation: operation.count))
-
-
-def _count_calls_at_start(operation: FileOperation) -> int:
-    if operation.count_at_start is not None:
-        return operation.count_at_start
-    return operation.count if operation.at_start else 0
-
-
-def _add_counts(group: list[FileOperation]) -> FileOperation:
-    """Add up several observations of the same file operation."""
-    count = sum(operation.count for operation in group)
-    count_at_start = sum(map(_count_calls_at_start, group))
-    return msgspec.structs.replace(
-        group[0],
-        count=count,
-        at_start=count_at_start > _START_UP_SHARE * count,
-        count_at_start=count_at_start if 0 < count_at_start < count else None,
-    )
 
 
 def _drop_nested_paths(paths: set[str]) -> tuple[str, ...]:

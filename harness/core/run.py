@@ -96,8 +96,7 @@ class Plan:
     reader_timeout_s: float | None = None
     """If set, one client of each node only reads during the load, with this timeout."""
     observes: bool = False
-    """Whether file operations are recorded, and a leader and data directories that the system does
-    not declare are inferred."""
+    """Whether a leader and data directories that the system does not declare are inferred."""
     data_dirs: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The inferred data directories of the daemons that declare none, by daemon. In a path, {node}
     stands for the node's name, and a * in the last part selects some files of a shared directory.

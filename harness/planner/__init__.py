@@ -2,7 +2,7 @@
 
 `planner.py` explains the method, and calls the other modules in this order:
 
-    what runs have shown    knowledge, experience, leaders, design, crash_points, times, repeats
+    what runs have shown    knowledge, experience, leaders, design, times, repeats
     the outline of a run    rotation, profile_chooser, profiles, surveys, workload_turns
     its settings            variation, load_fitting, filling
     its kinds of fault      fault_kinds, run_kinds, single_node

@@ -36,13 +36,15 @@ from splitbrain.planner.step_writer import (
     StepWriter,
     get_outage_parameters,
 )
-from splitbrain.planner.times import RARE_INTERVAL_S
 
 SOME_WRITES = 20
 """After so many writes, each node that is up has stored some."""
 SNAPSHOT_WRITES = 1000
 """The assumed number of client writes between snapshots, if no file operation reveals it. Systems
 commonly keep 1,000 to 10,000 log entries, and this is the low end of that range."""
+SNAPSHOT_WAIT_S = 8.0
+"""Snapshots that are further apart are not waited for. That would take as long as trying several
+other faults."""
 
 
 def silence(writer: StepWriter, who: str, role: str | None = None) -> str:
@@ -113,17 +115,11 @@ def await_snapshot(writer: StepWriter) -> bool:
     times = writer.times
     rng = writer.next_rng()
 
-    # Snapshots are guessed from the file operations that earlier runs have seen. One that recurs
-    # and is not a write, such as a rename, suggests a snapshot. Its period is the number of client
-    # writes from one call to the next. Calls more than `RARE_INTERVAL_S` apart are not waited for.
-    periods = [
-        times.estimate_writes_between(operation)
-        for operation in writer.kind.operations
-        if operation.call != "write" and 0 < times.estimate_interval_s(operation) <= RARE_INTERVAL_S
-    ]
+    most_writes = times.writes_hz * SNAPSHOT_WAIT_S
+    periods = [period for period in times.snapshot_periods if period <= most_writes]
 
     # Under a heavy load, clients send at the cluster's full rate.
-    writes_fast_enough = writer.is_heavy and times.writes_hz * RARE_INTERVAL_S >= SNAPSHOT_WRITES
+    writes_fast_enough = writer.is_heavy and most_writes >= SNAPSHOT_WRITES
     if not periods and writes_fast_enough and writer.kind.can_find_leader:
         # No file shows snapshots, but a leader may still truncate a log in its memory.
         periods = [SNAPSHOT_WRITES]
@@ -131,7 +127,7 @@ def await_snapshot(writer: StepWriter) -> bool:
         return False
 
     margin = rng.uniform(1, 1.3, number=1)  # a period is only an average
-    await_writes_unless_stalled(writer, round(rng.choice(periods) * margin), 1.5 * RARE_INTERVAL_S)
+    await_writes_unless_stalled(writer, round(rng.choice(periods) * margin), 1.5 * SNAPSHOT_WAIT_S)
     return True
 
 

@@ -25,7 +25,6 @@ from splitbrain.planner.scenario_writer import (
 )
 from splitbrain.planner.situations import Situation, State
 from splitbrain.planner.step_writer import StepWriter
-from splitbrain.planner.trap_writer import write_crash_point
 from splitbrain.planner.tries import Tries
 
 Writer = TypeVar("Writer", bound=StepWriter)
@@ -51,13 +50,6 @@ class Drafter:
         if situation.state is State.CHAIN:
             # Several leaders fail in a row. `load_s` is the length of the load.
             scenario = self._start_scenario(ChainWriter, situation, kind).write(self._run.load_s)
-        elif situation.state is State.AT_FILE:
-            # A node crashes at a file operation. Each earlier try that missed selects the next way
-            # to provoke that operation, such as a restart or an election.
-            writer = self._start_scenario(StepWriter, situation, kind)
-            operation = writer.rng.choice(self._run.list_file_operations(situation))
-            misses = self.tries.count_misses_on_files(situation, kind, operation)
-            scenario = write_crash_point(writer, operation, misses)
         else:
             scenario = write_scenario(self._start_scenario(StepWriter, situation, kind))
         self.tries.add(situation, scenario)

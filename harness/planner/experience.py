@@ -64,11 +64,9 @@ class Experience(msgspec.Struct, kw_only=True):
     restarts_s: list[float] = []
     """How long the latest restarts of a node's daemons took."""
     observed: Observed = Observed()
-    """What was seen on the nodes, such as the data directories and the file operations."""
-    writes: int = 0
-    """The number of client writes, times the number of nodes. The count of a file operation is
-    compared with it to tell how rare that operation is. Runs that were too short to replace any
-    file do not count."""
+    """What was seen on the nodes, such as the data directories."""
+    snapshot_periods: list[int] = []
+    """For each file operation that suggests a snapshot, the writes of clients between two calls."""
 
     def __post_init__(self) -> None:
         counts = self.count_by_situation()
@@ -104,16 +102,6 @@ class Experience(msgspec.Struct, kw_only=True):
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_TIMES_KEPT:]
         self.restarts_s = [*self.restarts_s, *played.restarts_s][-_TIMES_KEPT:]
-
-        # Any file operation other than a write is taken as a sign that files were replaced, unless
-        # it belongs to the daemon's start.
-        has_replaced_files = any(
-            operation.call != "write" and not operation.at_start
-            for operation in result.observed.file_operations
-        )
-        if has_replaced_files:
-            self.writes += played.writes * result.plan.node_count
-
         self.no_failovers += played.no_failovers
         if result.status is not Status.UNKNOWN:
             self.kinds = dict(Counter(self.kinds) + Counter(result.faults))

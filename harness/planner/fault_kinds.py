@@ -30,7 +30,7 @@ from splitbrain.core.effects import (
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, DrawContext, Fault, Schedule, restrict_to_role
 from splitbrain.core.nemesis import Nemesis
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.plugin import implemented
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
@@ -99,10 +99,6 @@ class FaultKind:
     is_built_in: bool = True
     design: Design = Design()
     """How the nodes of its role work together, for example whether they have a leader."""
-    operations: Sequence[FileOperation] = ()
-    """The file operations of its role at which a crash can be set."""
-    operations_caused_by_admin: frozenset[str] = frozenset()
-    """The names of the file operations that admin commands cause."""
     recorded_effects: frozenset[Effect] = frozenset()
     """What its faults did in earlier runs, if it declares no effects."""
 
@@ -282,16 +278,13 @@ class FaultKind:
     def explain_missing_files(self, observed: Observed) -> str | None:
         """Return advice for the user if this kind needs data files that are unknown; else None."""
         observed = observed.of_role(self.role)
-        # `reason` says why something could not be observed. Files are then assumed to exist.
-        has_files = bool(observed.file_operations or observed.reason)
         # On hosts that outlive the run, disk faults may only hit directories that are declared.
         if self.effect == DISK and observed.on_lasting_hosts and not observed.declared:
             return 'it could hit files of others: add `data_dirs=("/PATH",)` to the DaemonSpec'
-        # `data_dirs` lists only the directories that the harness has inferred. If there are files
-        # but no inferred directory, the files must be in directories that the system declares.
-        is_declared = has_files and not observed.data_dirs
-        trap_lacks_files = self.is_trap and not has_files
-        disk_lacks_directory = self.effect == DISK and not (observed.has_directory or is_declared)
+        # `reason` says why something could not be observed. Files are then assumed to exist.
+        is_assumed = bool(observed.reason) and not observed.data_dirs
+        trap_lacks_files = self.is_trap and not (observed.has_files or observed.reason)
+        disk_lacks_directory = self.effect == DISK and not (observed.has_directory or is_assumed)
         if trap_lacks_files or disk_lacks_directory:
             return 'no data directory was seen: add `data_dirs=("/PATH",)` to the DaemonSpec'
         return None

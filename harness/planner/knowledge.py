@@ -3,9 +3,8 @@
 `Experience` is the part that the store keeps. The rest holds for this hunt only, such as the
 situations that did not come about: the user may have repaired their cause since.
 
-A *kind* is a nemesis for the nodes of one role, and a *trap* is a kind that crashes a node at a
-file operation. A *survey* takes each node down in turn to learn a role's *design*, such as an
-elected leader. The role None stands for a system without roles.
+A *kind* is a nemesis for the nodes of one role. A *survey* takes each node down in turn to learn a
+role's *design*, such as an elected leader. The role None stands for a system without roles.
 """
 
 from __future__ import annotations
@@ -24,7 +23,6 @@ from splitbrain.core.run import Plan
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.planner.crash_points import CrashPoint, CrashPoints
 from splitbrain.planner.design import Design, infer_design
 from splitbrain.planner.experience import Experience
 from splitbrain.planner.fault_kinds import (
@@ -54,7 +52,6 @@ class Knowledge:
         self.experience = Experience.read(file)
         self.leaders = Leaders(usual, self.experience)
         """Decides on each role's design, and knows whether the system reports its leader."""
-        self.crash_points = CrashPoints()
         self.earlier_situation_count = self.experience.count_by_situation().total()
         """How many situations came about in earlier hunts."""
         self.misses: Counter[Situation] = Counter()
@@ -72,7 +69,6 @@ class Knowledge:
     def add(self, result: TrialResult, situation_by_name: Mapping[str, Situation]) -> None:
         """Learn from a run, and write the `Experience`."""
         covered = self._add_scenarios(result, situation_by_name)
-        self.crash_points.add_file_operations(result)
         if not self._was_reduced_to_one_node(result):
             self.unsupported_kinds |= result.played.left_out  # what the cluster could not inject
         for kind, effects in result.effects.items():
@@ -113,12 +109,6 @@ class Knowledge:
                 # `service_without` says for each node how the system served while it was down.
                 design = infer_design(result.played.service_without)
                 self.experience.add_survey(situation.role, design)
-            elif situation.state is State.AT_FILE:  # a crash at a file operation
-                point = CrashPoint(situation.role, operation_name=situation.other)
-                if took_hold:
-                    self.crash_points.add_firing(point)
-                elif not self._was_reduced_to_one_node(result):
-                    self.crash_points.add_miss(point)
 
         self.missed_runs_by_kind.update(missed_kinds)
         return covered
@@ -174,26 +164,15 @@ class Knowledge:
         """Return whether nothing so far shows that a kind of fault cannot take hold."""
         if kind.name in self.unsupported_kinds and not self.experience.has_taken_hold(kind.name):
             return False
-        observed = self.experience.observed
-        # A trap is useless if file operations were seen, but none of them is left for its role.
-        if kind.is_trap and observed.file_operations and not kind.operations:
-            return False
-        lacks_needed_files = bool(kind.explain_missing_files(observed))
-        return not lacks_needed_files
+        return not kind.explain_missing_files(self.experience.observed)
 
-    def explain_obstacle(self, kinds_of_nemesis: Sequence[FaultKind]) -> str | None:
-        """Return which condition of `may_take_hold` a nemesis fails, in words; None if none."""
-        first = kinds_of_nemesis[0]
-        if reason := self.unsupported_kinds.get(first.name):
-            return reason
-        if reason := first.explain_missing_files(self.experience.observed):
-            return reason
-        if not any(map(self.may_take_hold, kinds_of_nemesis)):
-            return "no file operation could be trapped"
-        return None
+    def explain_obstacle(self, kind: FaultKind) -> str | None:
+        """Return which condition of `may_take_hold` a kind fails, in words; None if none."""
+        unsupported = self.unsupported_kinds.get(kind.name)
+        return unsupported or kind.explain_missing_files(self.experience.observed)
 
     def list_kinds_for_plan(self, plan: Plan, failover_s: float) -> list[FaultKind]:
-        """Return a plan's kinds of fault, with the effects, designs and file operations learned.
+        """Return a plan's kinds of fault, with the effects and designs learned.
 
         Raises: as `prepare`.
         """
@@ -203,19 +182,7 @@ class Knowledge:
         # If the system reports its leader, faults ask it instead of using a survey's primary.
         if self.leaders.is_reported:
             designs = {role: structs.replace(designs[role], primary=None) for role in roles}
-
-        observed = self.experience.observed
-        operations = {role: self.crash_points.list_operations(observed, role) for role in roles}
-        operations_caused_by_admin = self.crash_points.find_operations_caused_by_admin()
-        return [
-            replace(
-                kind,
-                design=designs[kind.role],
-                operations=operations[kind.role],
-                operations_caused_by_admin=operations_caused_by_admin,
-            )
-            for kind in kinds
-        ]
+        return [replace(kind, design=designs[kind.role]) for kind in kinds]
 
     def _load_kinds(self, plan: Plan, failover_s: float) -> Sequence[FaultKind]:
         """Return the kinds of fault of a plan, from a cache if possible.

@@ -151,7 +151,4 @@ def choose_first_situation(
         serving = [situation for situation in serving if situation.who == LEADER] or serving
     if kind.effect == DISK:  # otherwise a healthy replica may hide what a node does wrong
         serving = [situation for situation in serving if situation.who == ALL] or serving
-    if not serving:
-        # The kind is a trap. Its crash points are listed with the most frequent one last.
-        return fitting[-1]
     return run.rng.child(kind.name).choice(serving)

@@ -13,7 +13,7 @@ happened. The planner knows nothing about the system at first, and learns while 
 2. `_plan_run` draws the nodes and options, and fits the load to the speed of the system.
 3. `_add_faults` writes scenarios for the situations that are furthest behind their shares.
 4. The run plays as many as it has time for. `learn` counts a situation only if its faults took
-   hold, and the run had a verdict. It also notes how long failovers take, and which files change.
+   hold, and the run had a verdict. It also notes how long failovers take, and where the data is.
 
 All of this only aims faults: a wrong guess wastes time, and cannot change a verdict. Nothing here
 may know about a particular bug, system or version. `make planner` measures a change.
@@ -225,7 +225,7 @@ class Planner:
     def _plan_run(self, outline: RunOutline) -> Plan:
         """Turn an outline into a full plan: its nodes and options, its load, and its faults."""
         plan = vary_plan(self._hunt, outline)
-        # An observing run records file operations, and infers the leader and data directories.
+        # An observing run infers the leader and data directories.
         plan = replace(plan, observes=True, data_dirs=self.experience.observed.data_dirs)
         times = self._knowledge.estimate_times()
         if outline.sort.is_faultless:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.core.observed import FileOperation
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import Scenario
 from splitbrain.planner.fault_kinds import CORRUPTION, FaultKind
@@ -48,14 +47,3 @@ class RunContext:
     @property
     def damages_files(self) -> bool:
         return any(kind.effect == CORRUPTION for kind in self.kinds)
-
-    def list_file_operations(self, situation: Situation) -> Sequence[FileOperation]:
-        """Return the file operations at which a situation crashes a node, such as "write wal-*".
-
-        There can be several, since different daemons may have an operation of the same name.
-
-        situation: a crash point, which has the operation's name in its field `other`. The run must
-            have a *trap* for its role: a kind of fault that crashes a node at a file operation.
-        """
-        trap = next(kind for kind in self.kinds if kind.is_trap and kind.role == situation.role)
-        return [operation for operation in trap.operations if operation.name == situation.other]

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 
 from splitbrain.core.randomness import Keyed
 from splitbrain.planner.fault_kinds import (
@@ -47,9 +46,6 @@ def list_allowed_kinds(
     if not _can_test_corruption(outline, usable_workloads):
         avoided.add(CORRUPTION)
 
-    # A kind's `operations` are the file operations at which it can crash a node. Remove those that
-    # only other workloads cause.
-    kinds = knowledge.crash_points.narrow_to_workload(kinds, outline.workload)
     kinds = [kind for kind in kinds if knowledge.may_take_hold(kind)] or kinds
 
     # Where two rules conflict, the earlier one wins. Usually the profile comes before avoidance. A
@@ -59,11 +55,7 @@ def list_allowed_kinds(
         kinds = [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
     kinds = [kind for kind in kinds if profile.allows(kind)] or kinds
     if profile.uses_one_node:
-        kinds = [
-            replace(kind, operations=single_node.choose_crash_points(kind.operations))
-            for kind in kinds
-            if single_node.allows(kind)
-        ] or kinds
+        kinds = [kind for kind in kinds if single_node.allows(kind)] or kinds
     return [kind for kind in kinds if not kind.is_avoided(avoided)] or kinds
 
 

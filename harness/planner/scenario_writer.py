@@ -9,8 +9,7 @@ For example, the situation "crash the leader in the state `ELECTED`" becomes: ma
 wait until a new one has taken a write, and crash that one.
 
 A `StepWriter` holds the situation and the kind of fault to use, and collects the steps. Faults that
-are left are healed when the scenario ends. Chains of failovers are written by `chain_writer.py`,
-and crash points by `trap_writer.py`.
+are left are healed when the scenario ends. Chains of failovers are written by `chain_writer.py`.
 """
 
 from __future__ import annotations

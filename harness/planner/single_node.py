@@ -1,21 +1,16 @@
 """Tracks whether a hunt can test a clustered system on a single node, and with which faults.
 
-A hunt reduces some of its runs to one node. The system may then behave differently: it may use
-other file operations, reject admin commands, or not serve clients at all.
+A hunt reduces some of its runs to one node. The system may then behave differently: it may
+reject admin commands, or not serve clients at all.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.core.observed import FileOperation
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.fault_kinds import ADMIN, CRASH, DISK, POWER_CUT, FaultKind
-
-_POINTS_PER_RUN = 8
-"""About how many crash points fit into one run."""
 
 
 @dataclass(slots=True)
@@ -26,8 +21,6 @@ class SingleNode:
     """Whether further runs may have a single node."""
     _works: bool = False
     """Whether a run on one node was valid, or served and showed an anomaly."""
-    _operations: set[str] = field(default_factory=set)
-    """The names of the file operations that were seen on one node."""
     _tried_kinds: set[str] = field(default_factory=set)
     """The kinds of fault in all scenarios that began on one node."""
     _kinds_that_took_hold: set[str] = field(default_factory=set)
@@ -44,7 +37,6 @@ class SingleNode:
         begun = (result.plan.scenarios[index] for index in result.played.took_hold)
         self._tried_kinds |= {step.kind for scenario in begun for step in scenario.injects}
         self._kinds_that_took_hold |= result.faults.keys()
-        self._operations |= {operation.name for operation in result.observed.file_operations}
         # A failure without a checker is an error of the run itself, such as a failed start.
         has_anomalies = any(failure.checker for failure in result.failures)
         if result.status is Status.VALID or (has_anomalies and result.has_served):
@@ -63,16 +55,3 @@ class SingleNode:
         if kind.effect == ADMIN:
             return kind.name not in self._tried_kinds - self._kinds_that_took_hold
         return kind.effect in (CRASH, POWER_CUT, DISK)
-
-    def choose_crash_points(self, candidates: Sequence[FileOperation]) -> Sequence[FileOperation]:
-        """Choose the file operations at which to crash the node.
-
-        If there are too many for a run, take those seen on a single node, or else the most
-        frequent.
-        """
-        seen_on_one_node = [
-            operation for operation in candidates if operation.name in self._operations
-        ]
-        if seen_on_one_node and len(candidates) > _POINTS_PER_RUN:
-            return seen_on_one_node
-        return sorted(candidates, key=lambda operation: -operation.count)[:_POINTS_PER_RUN]

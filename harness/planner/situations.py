@@ -19,7 +19,6 @@ already has a wrong clock.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
@@ -69,8 +68,6 @@ _BESIDE: Mapping[str, Sequence[str]] = {
     CLOCK: (PARTITION,),
 }
 """For each effect, the effects that can change its outcome if the node already has them."""
-_MAX_CRASH_POINT_SHARE = 0.25
-"""One file operation gets at most this share of the weight for all crash points."""
 
 
 class State(StrEnum):
@@ -116,7 +113,7 @@ class State(StrEnum):
     ROLE_CHANGED = "role-changed"
     """The role that may have replaced this node crashes, and then the node returns."""
     AT_FILE = "at-file"
-    """The node crashes or loses power just before or after a write, rename or deletion."""
+    """The nodes crash or lose power at a file operation. Only `file_sweep.py` brings it about."""
     OWN = "own"
     """A scenario from the system's `hunt_scenarios`."""
 
@@ -241,8 +238,6 @@ def can_bring_about(kind: FaultKind, situation: Situation) -> bool:
     """Return whether a kind of fault can bring a situation about."""
     if (kind.effect, kind.role) != (situation.effect, situation.role):
         return False
-    if situation.state is State.AT_FILE:
-        return kind.is_trap
     needs_own_scenario = kind.is_trap or kind.runs_alone
     if needs_own_scenario and situation.state is not State.SERVING:
         return False
@@ -250,8 +245,7 @@ def can_bring_about(kind: FaultKind, situation: Situation) -> bool:
         return False
     if situation.state is State.ROLE_CUT and not kind.can_cut_one_role:
         return False
-    # A trap whose file operations are known is used only for `AT_FILE`, which was handled above.
-    return situation.who in kind.victims and not (kind.is_trap and kind.operations)
+    return situation.who in kind.victims
 
 
 def weigh_situations(kinds: Sequence[FaultKind], weights: Weights) -> dict[Situation, float]:
@@ -262,35 +256,12 @@ def weigh_situations(kinds: Sequence[FaultKind], weights: Weights) -> dict[Situa
     """
     weighted: dict[Situation, float] = {}
     for kind in kinds:
-        if kind.is_trap and kind.operations:
-            weighted |= _weigh_crash_points(kind, weights)
-            continue
         for who in kind.victims:
             deposes = who == LEADER and kind.effect in (*SILENCING_EFFECTS, CLOCK)
             factor = weights.failover if deposes and kind.design.may_fail_over else 1.0
             for state, weight, other in _list_states(kind, who, kinds, weights):
                 weighted[Situation(kind.effect, who, state, kind.role, other)] = weight * factor
     return {situation: weight for situation, weight in weighted.items() if weight > 0}
-
-
-def _weigh_crash_points(kind: FaultKind, weights: Weights) -> dict[Situation, float]:
-    """Return a weighted situation for each file operation of a trap.
-
-    Frequent operations weigh more, since each call finds the node in a different state. That does
-    not apply to operations during the start of a daemon, so these get the lowest score.
-    """
-    scores = {
-        operation.name: 1.0 if operation.at_start else math.log2(1 + max(1, operation.count))
-        for operation in kind.operations
-    }
-    who = ONLY_NODE if ONLY_NODE in kind.victims else UNAIMED
-    total = sum(scores.values())
-    weighted = {}
-    for name, score in scores.items():
-        situation = Situation(kind.effect, who, State.AT_FILE, kind.role, other=name)
-        share = min(score / total, _MAX_CRASH_POINT_SHARE)
-        weighted[situation] = weights.crash_points * share
-    return weighted
 
 
 def _list_states(

@@ -77,8 +77,7 @@ class StepWriter:
     earlier_tries: int = 0
     """How often the situation has been tried."""
     has_peers: bool = True
-    """Whether the system usually has several nodes. If it has only one, scenarios spend more time
-    on crashes at file operations."""
+    """Whether the system usually has several nodes."""
     steps: list[Step] = field(default_factory=list)
     silencing_faults: set[str] = field(default_factory=set)
     """The ids of the faults that take their nodes out of the system altogether."""

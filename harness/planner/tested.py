@@ -80,8 +80,6 @@ def _describe_observations(
     observed = experience.observed
     if paths := sorted({path for paths in observed.data_dirs.values() for path in paths}):
         yield "data", ", ".join(paths)
-    if observed.file_operations:
-        yield "file operations", str(len(observed.file_operations))
 
 
 def _describe_leaders(

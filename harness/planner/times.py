@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from statistics import fmean, median
 
 from splitbrain.core.facts import Facts
-from splitbrain.core.observed import FileOperation
 from splitbrain.core.system import System, recovery_bound_s
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner.experience import Experience
@@ -37,9 +37,6 @@ MAX_LOAD_SHARE_OF_HUNT = 0.25
 """No load is lengthened beyond this share of the hunt, so that there are several runs."""
 SHORTEST_LOAD_S = 4.0
 """A shorter load has no time for a fault and the recovery from it."""
-RARE_INTERVAL_S = 8.0
-"""A file operation counts as rare if its calls are further apart than this. Waiting for it would
-take as long as trying several other faults."""
 RECENT_RUNS = 7
 RECENT_SCENARIOS = 40
 """Averages use only this many runs and scenarios, since the machine's speed changes with the number
@@ -57,23 +54,11 @@ class Times:
     restart_s: float
     writes_hz: float = 1.0
     """How many successful writes per second are expected in this run."""
-    observed_writes: int = 0
-    """The number of writes during which file operations were counted."""
+    snapshot_periods: Sequence[int] = ()
+    """After how many writes of clients the system has been seen to replace files."""
 
     def for_one_node(self) -> Times:
         return replace(self, failover_s=min(self.failover_s, SINGLE_FAILOVER_S))
-
-    def estimate_writes_between(self, operation: FileOperation) -> float:
-        """Return how many writes of clients are expected per occurrence of a file operation.
-
-        For example, 5 renames during 1000 observed writes give 200. The result is 0 for an
-        operation that occurs when the daemon starts, since a restart causes it without any writes.
-        """
-        return 0.0 if operation.at_start else self.observed_writes / max(1, operation.count)
-
-    def estimate_interval_s(self, operation: FileOperation) -> float:
-        """Return the expected time from one such operation on a node to the next."""
-        return self.estimate_writes_between(operation) / self.writes_hz
 
 
 def estimate_times(system: System, experience: Experience, *, may_fail_over: bool) -> Times:
@@ -98,7 +83,7 @@ def estimate_times(system: System, experience: Experience, *, may_fail_over: boo
         failover_limit_s=round(limit_s, 3),
         recovery_bound_s=bound_s,
         restart_s=round(max(LEAST_RESTART_S, median(experience.restarts_s or [failover_s])), 3),
-        observed_writes=experience.writes,
+        snapshot_periods=(*experience.snapshot_periods,),
     )
 
 

@@ -10,13 +10,10 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from msgspec import structs
-
-from splitbrain.core.observed import FileOperation
 from splitbrain.core.scenario import Scenario
 from splitbrain.planner.fault_kinds import ONLY_NODE, FaultKind
 from splitbrain.planner.knowledge import Knowledge
-from splitbrain.planner.situations import CRASH_EFFECTS, Outage, Situation, State, find_outage
+from splitbrain.planner.situations import Outage, Situation, State, find_outage
 
 KIND_ATTEMPTS = 2
 """Untried kinds come first in a run. A kind loses that priority after missing in this many runs."""
@@ -50,24 +47,6 @@ class Tries:
     def count(self, situation: Situation) -> int:
         """Count a situation's tries. Misses count, or an unreachable one would always be due."""
         return self.by_situation[situation] + self.misses[situation]
-
-    def count_misses_on_files(
-        self, point: Situation, kind: FaultKind, operation: FileOperation
-    ) -> int:
-        """Count the missed crash points at all operations on the same files as `operation`.
-
-        They are counted together because such operations, like the write and the rename of a file,
-        occur together.
-
-        point: the situation of a crash at a file operation, whose name is in its field `other`.
-        kind: the fault that crashes there. Its `operations` are all those at which it can do so.
-        """
-        names = {other.name for other in kind.operations if other.files == operation.files}
-        return sum(
-            self.misses[structs.replace(point, effect=effect, other=name)]
-            for name in names
-            for effect in CRASH_EFFECTS
-        )
 
 
 def count_tries(

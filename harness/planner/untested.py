@@ -19,8 +19,6 @@ from splitbrain.planner.leaders import LeaderGuess
 from splitbrain.planner.own_scenarios import find_missing_kinds
 from splitbrain.plugins.role_systems import own_system
 
-_POINTS_NAMED = 5
-"""How many untested crash points the report names. More would not fit on one line."""
 _HUNT_LONGER_ADVICE = "hunt for longer; with the same --store it goes on from here"
 _WORKLOAD_ADVICE = "hunt for longer, or name them with --workload"
 _STRINGS_ADVICE = (
@@ -65,7 +63,6 @@ def explain_untested(
         untested.append(("failovers", _NO_FAILOVER_REASON))
     untested += _list_untested_faults(knowledge, kinds)
     untested += _list_unplayable_scenarios(user_scenarios, kinds)
-    untested += _list_untested_crash_points(knowledge)
     if waiting := [name for name in unjudged if name not in unfit]:
         untested.append((f"workloads {', '.join(waiting)}", _WORKLOAD_ADVICE))
     untested += _list_untested_values(knowledge)
@@ -81,7 +78,7 @@ def _list_untested_faults(
     by_reason: dict[str, list[str]] = {}
     for name in dict.fromkeys(kind.name for kind in kinds):
         if not knowledge.experience.has_taken_hold(name):
-            obstacle = knowledge.explain_obstacle([kind for kind in kinds if kind.name == name])
+            obstacle = knowledge.explain_obstacle(next(kind for kind in kinds if kind.name == name))
             reason = obstacle or f"none took hold in a run with a verdict: {_HUNT_LONGER_ADVICE}"
             by_reason.setdefault(reason, []).append(name)
 
@@ -90,18 +87,6 @@ def _list_untested_faults(
         if forbidden := usual.cluster.forbidden(name):
             by_reason.setdefault(forbidden, []).append(name)
     yield from ((", ".join(names), reason) for reason, names in by_reason.items())
-
-
-def _list_untested_crash_points(knowledge: Knowledge) -> Iterator[tuple[str, str]]:
-    by_reason: dict[str, list[str]] = {}
-    for name, reason in knowledge.experience.observed.untrappable.items():
-        by_reason.setdefault(reason, []).append(name)
-    for role, name in knowledge.crash_points.list_dropped():
-        dropped = by_reason.setdefault("dropped: it did not come when it was awaited, twice", [])
-        dropped.append(f"{name} on {role}" if role else name)
-    for reason, names in by_reason.items():
-        more = f" and {len(names) - _POINTS_NAMED} more" if len(names) > _POINTS_NAMED else ""
-        yield f"crashes at {', '.join(names[:_POINTS_NAMED])}{more}", reason
 
 
 def _list_unplayable_scenarios(

@@ -18,9 +18,7 @@ from splitbrain.core.scenario import Scenario
 from splitbrain.planner.drafter import Drafter
 from splitbrain.planner.fault_kinds import DISK, POWER_CUT, FaultKind, select_simplest_kinds
 from splitbrain.planner.run_context import RunContext
-from splitbrain.planner.run_weights import CONSTANT_S
 from splitbrain.planner.situations import Situation, State, Weighted, can_bring_about
-from splitbrain.planner.trap_writer import is_write_under_load
 
 LEAST_HEAD_START = 0.3
 """A random number between this and 1 is added to each count, so that runs differ. With a minimum of
@@ -91,8 +89,8 @@ def _choose_kind(run: RunContext, drafter: Drafter, situation: Situation) -> Fau
 def _split_into_groups(run: RunContext, weighted: Weighted) -> Sequence[Weighted]:
     """Split the situations into groups that take turns. A cluster has only one group.
 
-    On a single node, quick crashes form a group, so that the run does not only wait for rare
-    file operations. If the system never has more nodes, disk errors form another.
+    On a single node, plain power cuts form a group, since they are quick. If the system never has
+    more nodes, disk errors form another.
     """
     is_always_single = not run.has_peers
     if not (is_always_single or run.profile.uses_one_node):
@@ -102,18 +100,6 @@ def _split_into_groups(run: RunContext, weighted: Weighted) -> Sequence[Weighted
         return {situation: weighted[situation] for situation in weighted if is_wanted(situation)}
 
     disks = select(lambda situation: is_always_single and situation.effect == DISK)
-    quick = select(lambda situation: _is_quick_crash(run, situation))
+    quick = select(lambda it: it.effect == POWER_CUT and it.state is State.SERVING)
     others = select(lambda situation: situation not in disks | quick)
     return [group for group in (disks, quick, others) if group]
-
-
-def _is_quick_crash(run: RunContext, situation: Situation) -> bool:
-    """Return whether a situation is a plain power cut, or a crash at a very frequent write."""
-    if situation.state is not State.AT_FILE:
-        comes_alone = situation.state is State.SERVING
-        return situation.effect == POWER_CUT and comes_alone
-
-    # The crash waits until a daemon performs a certain file operation.
-    operation = run.list_file_operations(situation)[0]
-    is_frequent = run.times.estimate_interval_s(operation) <= CONSTANT_S
-    return is_frequent and is_write_under_load(operation, has_peers=run.has_peers)

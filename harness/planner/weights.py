@@ -53,8 +53,6 @@ class Weights:
     """The weight of crashing a node, such as a coordinator, just after it may have decided to
     replace a node of another role. A coordinator stores little besides such decisions, so only at
     this moment can a crash make it forget something."""
-    crash_points: float = 12.0
-    """For all file operations together, so that hundreds of them do not take the whole hunt."""
     needs_heavy_load: float = 8.0
     """A factor, under a heavy load, for the situations that a light one hardly reaches."""
     beside_storage: float = 1.0

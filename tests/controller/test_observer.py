@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
+from splitbrain.cluster.agent import paths
 from splitbrain.cluster.agent.files.data_finder import place_of
 from splitbrain.cluster.agent.files.data_names import pattern_of
 from splitbrain.cluster.embedded.cluster import Embedded
@@ -16,7 +17,7 @@ from splitbrain.controller.evidence.leader_guess import find_hub
 from splitbrain.controller.evidence.observer import Observer
 from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.facets import FileCorruption, FileTrap
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.run import Plan
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.util.polling import tries
@@ -121,30 +122,9 @@ def test_a_folder_with_programs_or_older_files_is_no_data_folder(tmp_path: Path)
 
 
 def test_observations_add_up() -> None:
-    write, rename = FileOperation("d", "write", "a"), FileOperation("d", "rename", "a", 2, True)
-    first = Observed(data_dirs={"d": ("/a/b",)}, file_operations=(rename, write))
-    second = Observed(
-        data_dirs={"d": ("/a",)}, file_operations=(FileOperation("d", "rename", "a"),)
-    )
-    assert first.merged(second) == Observed(
-        data_dirs={"d": ("/a",)},
-        file_operations=(write, FileOperation("d", "rename", "a", 3, count_at_start=2)),
-    )
-
-
-def test_an_operation_that_comes_mostly_during_starts_is_awaited_there() -> None:
-    known = Observed(file_operations=(FileOperation("d", "rename", "a"),))
-    restart = Observed(file_operations=(FileOperation("d", "rename", "a", at_start=True),))
-    for _ in range(4):
-        assert not known.file_operations[0].at_start
-        known = known.merged(restart)
-    assert known.file_operations[0].at_start
-
-
-def test_what_cannot_be_trapped_is_no_crash_point() -> None:
-    write, rename = FileOperation("d", "write", "a"), FileOperation("d", "rename", "a")
-    known = Observed(untrappable={"write a": "mmap"})
-    assert known.merged(Observed(file_operations=(write, rename))).file_operations == (rename,)
+    first = Observed(data_dirs={"d": ("/a/b",)}, guesses={"peers": 1})
+    second = Observed(data_dirs={"d": ("/a",)}, guesses={"peers": 2})
+    assert first.merged(second) == Observed(data_dirs={"d": ("/a",)}, guesses={"peers": 3})
 
 
 def test_lasting_hosts_forget_old_guesses_and_need_a_declaration_for_disk_faults() -> None:
@@ -177,10 +157,9 @@ def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
             def output(file: str) -> bytes:
                 return cluster.host("n1").run(("cat", file), check=False).stdout
 
-            report = "/run/splitbrain/observed.json"
-            rows = (b'"write", "wal/*.log"', b'"write", "own.new"', b'"rename", "own.new"')
-            assert any(all(row in output(report) for row in rows) for _ in tries(30))
-            trap = FileTrap(**FileOperation("own", "write", "own.new").params(after=True))
+            found = str(paths.FOUND_DATA)
+            assert any(b"own*" in output(found) and b"own-n1" in output(found) for _ in tries(30))
+            trap = FileTrap(daemon="own", call="write", files="own.new", after=True)
             held = (cluster.data_files.trap("it", ["n1"], trap, 0)["n1"] for _ in tries(30))
             assert {"call": "write", "file": "own.new"} in held
             assert output("/var/lib/own.new") == b"data"
@@ -190,5 +169,3 @@ def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
         finally:
             cluster.down()
     assert observed.data_dirs == {"own": ("/var/lib/own*", "/var/lib/own-{node}")}
-    names = {item.name for item in observed.file_operations}
-    assert names >= {"write wal/*.log", "write own.new", "rename own.new"}

@@ -1,21 +1,14 @@
-"""A trap springs at each file operation that is observed, however the daemon writes."""
+"""A trap springs at a file operation, however the daemon writes."""
 
 from __future__ import annotations
 
 import random
 import string
-from collections.abc import Collection
 
 import pytest
 from one_daemon import output, running, under
 
 from splitbrain.cluster.agent.files.name_patterns import NamePatterns
-from splitbrain.cluster.agent.files.open_files import MAPPED, POLLED
-from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.controller.evidence.observer import Observer
-from splitbrain.core.observed import Observed
-from splitbrain.core.run import Plan
-from splitbrain.util.polling import tries
 
 PRELUDE = """
 import ctypes, itertools, mmap, os, struct, sys, time, uuid
@@ -76,29 +69,7 @@ copy = os.open("copy", os.O_CREAT | os.O_RDWR)
 for _ in turns():
     os.copy_file_range(log, copy, 4, 0, 0)
 """
-MAP = """
-os.ftruncate(log, 1)
-memory = mmap.mmap(log, 0)
-for turn in turns():
-    os.ftruncate(log, turn + 1)
-    memory = mmap.mmap(log, 0)
-    memory[turn] = 1
-"""
 HEX = "[0-9a-f][0-9a-f]*"
-
-
-def observe(cluster: Embedded, awaited: Collection[str]) -> Observed:
-    """Return the observations once the node has counted these operations."""
-    if "unsupported" in output(cluster, "ls /var/lib/own"):
-        pytest.skip("the kernel does not offer this way to write")
-    observer = Observer(Plan(system="own", workload="register", observes=True), cluster)
-    observer.begin({})
-    for _ in tries(30):
-        report = cluster.observe("n1", {"watches": True, "data_dirs": {}, "logs": []})
-        counted = {f"{call} {files}" for _, call, files, n, _ in report.get("files", ()) if n > 2}
-        if counted.issuperset(awaited):
-            break
-    return observer.end()
 
 
 @pytest.mark.embedded
@@ -112,24 +83,13 @@ def observe(cluster: Embedded, awaited: Collection[str]) -> Observed:
     ],
     ids=["folders", "io_submit", "io_uring", "copy_file_range"],
 )
-def test_each_observed_operation_springs_a_trap(program: str, names: set[str]) -> None:
+def test_each_way_to_write_springs_a_trap(program: str, names: set[str]) -> None:
     with running(PRELUDE + program) as cluster:
-        operations = observe(cluster, names).file_operations
-        assert {operation.name for operation in operations} == names
-        for operation in operations:
-            with under(cluster, "file-crash", call=operation.call, files=operation.files) as proof:
+        if "unsupported" in output(cluster, "ls /var/lib/own"):
+            pytest.skip("the kernel does not offer this way to write")
+        for call, files in map(str.split, sorted(names)):
+            with under(cluster, "file-crash", call=call, files=files) as proof:
                 assert proof["held"]["n1"]
-
-
-@pytest.mark.embedded
-@pytest.mark.parametrize(
-    ("program", "reason"), [(MAP, MAPPED), (RING.format(flags=2), POLLED)], ids=["mmap", "SQPOLL"]
-)
-def test_writes_without_a_system_call_are_named_and_not_offered(program: str, reason: str) -> None:
-    with running(PRELUDE + program) as cluster:
-        observed = observe(cluster, {"write log"})
-    assert observed.untrappable == {"write log": reason}
-    assert not observed.file_operations
 
 
 @pytest.mark.parametrize("form", ["keys/{}/meta", "state.{}", "blobs/{}.bin"])

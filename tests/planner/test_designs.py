@@ -9,16 +9,14 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from msgspec import structs
 
 import splitbrain
 from splitbrain.cluster.embedded import disk
 from splitbrain.controller.faults.outage_probe import OutageProbe
 from splitbrain.controller.faults.pacer import Pacer
-from splitbrain.core.effects import Effect
 from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import AwaitFailover, Played, ProbeOutage, Service
 from splitbrain.core.verdict import Status
@@ -38,7 +36,7 @@ from splitbrain.planner.experience import locate_experience_file
 from splitbrain.planner.learned import with_learned
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.repeats import Repeats
-from splitbrain.planner.weights import USUAL_WEIGHTS, Weights
+from splitbrain.planner.weights import Weights
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.service.watch import ServiceWatch
@@ -72,7 +70,7 @@ class Roles(Example):
 """
 OBSERVED = Observed(
     data_dirs={"example": ("/var/lib/db",)},
-    file_operations=(FileOperation("boss", "write", "a"), FileOperation("data", "write", "a")),
+    declared=("boss", "data"),
     daemons={"boss": ("boss",), "data": ("data",)},
     guesses={"peers": 3},
 )
@@ -238,19 +236,11 @@ def test_a_hunt_first_takes_a_node_of_each_role_out_in_each_way(plans, tmp_path)
 
 
 @pytest.mark.thorough
-def test_faults_and_crash_points_are_aimed_within_roles(plans, tmp_path):
+def test_faults_are_aimed_within_roles(plans, tmp_path):
     planner = Planner(plans("Roles"), tmp_path)
     scenarios = hunted(planner, 12)
     assert scenarios[0].injects[0].target == {"role": "data", "nodes": "leader"}
     assert planner.summarize_tested().observed["design of data"] == "an elected leader (a guess)"
-    traps = [scenario for scenario in scenarios if "at write a" in scenario.situation]
-    daemons = {
-        (trap.situation.split(": ")[1][:4], step.params["daemon"])
-        for trap in traps
-        for step in trap.injects
-        if "call" in step.params
-    }
-    assert daemons == {("boss", "boss"), ("data", "data")}
     assert not [scenario for scenario in scenarios if "broken requests: boss" in scenario.situation]
     both = next(item for item in scenarios if "data leader, boss is away" in item.situation)
     assert [step.target["role"] for step in both.injects] == ["boss", "data"]
@@ -261,55 +251,14 @@ def test_faults_and_crash_points_are_aimed_within_roles(plans, tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_failover_provokes_the_rare_file_operations_of_a_coordinator(plans, tmp_path):
-    observed = structs.replace(OBSERVED, file_operations=(FileOperation("boss", "rename", "a"),))
-    planner = Planner(plans("Roles", nemeses=("kill", "file-crash")), tmp_path)
-    scenarios = hunted(planner, 3, observed=observed)
-    trap = next(item for item in scenarios if "at rename a" in item.situation)
-    assert [(step.kind, *step.target.values()) for step in trap.injects] == [
-        ("file-crash", "boss", "all"),
-        ("kill", "data", "leader"),
-    ]
-
-
-@pytest.mark.thorough
-def test_a_crash_point_that_keeps_missing_is_dropped_and_named(plans, tmp_path):
-    planner = Planner(plans(nemeses=("kill", "file-crash")), tmp_path, ["node_count"])
-    assert "at write a" in str(hunted(planner, 6, missing="at write a"))
-    assert "file-crash" not in str(planner.choose_plan(6))
-    assert planner.summarize_tested().untested["crashes at write a"].startswith("dropped")
-
-
-@pytest.mark.thorough
-def test_after_a_miss_all_operations_on_that_file_are_provoked_otherwise(plans, tmp_path):
-    by_timer = tuple(
-        FileOperation("example", call, "members", count=10, count_at_start=2)
-        for call in ("rename", "delete")
-    )
-    observed = Observed(data_dirs=OBSERVED.data_dirs, file_operations=by_timer)
-    planner = Planner(plans(nemeses=("file-crash",)), tmp_path, ["node_count"])
-    hunted(planner, 1, observed=observed)
-
-    def restarts(plan):
-        return {step.params["at_start"] for item in plan.scenarios for step in item.injects}
-
-    first = planner.choose_plan(1)
-    assert restarts(first) == {False}
-    planner.learn(
-        TrialResult(plan=first, status=Status.VALID, played=Played(took_hold={0: False})), 0
-    )
-    assert restarts(planner.choose_plan(2)) == {True}
-
-
-@pytest.mark.thorough
 def test_no_run_is_spent_on_crashes_under_which_nothing_is_served(plans, tmp_path):
-    weights = Weights(crash_points=40, repeated_crashes=5)
+    weights = Weights(repeated_crashes=40)
     given = plans(nemeses=("kill", "file-crash"))
     planner = Planner(given, tmp_path, ["node_count"], weights=weights)
     hunted(planner, 3)
     for seed in range(3, 10):
         first = [scenario.situation for scenario in planner.choose_plan(seed).scenarios[:3]]
-        assert not all("at write" in name or "again and again" in name for name in first), seed
+        assert not all("again and again" in name for name in first), seed
 
 
 @pytest.mark.thorough
@@ -331,26 +280,6 @@ def test_a_suspect_is_cleared_once_the_failure_occurs_without_it():
     assert repeats.draw_avoided_traits(Keyed.of(0)) == {"power cut"}
     repeats.add({"watch"}, ["gap"])
     assert "power cut" not in repeats.draw_avoided_traits(Keyed.of(0))
-
-
-@pytest.mark.thorough
-def test_a_rare_file_operation_of_admin_commands_is_tried_at_once(plans, tmp_path):
-    def with_operations(*operations):
-        return Observed(data_dirs=OBSERVED.data_dirs, file_operations=operations)
-
-    log, copy = (
-        FileOperation("example", "write", "log", 999),
-        FileOperation("example", "rename", "copy", 5),
-    )
-    given = plans("Compacting", nemeses=("kill", "file-crash", "admin"))
-    # A run with chains would try no file operation.
-    planner = Planner(given, tmp_path, ["node_count"], weights=USUAL_WEIGHTS.without("chains"))
-    hunted(planner, 2, observed=with_operations(log))
-    effects = {"admin": frozenset({Effect.ADMINISTERS})}
-    hunted(planner, 1, first=2, observed=with_operations(log, copy), effects=effects)
-    planner.experience.writes = 100_000
-    traps = [item for item in planner.choose_plan(3).scenarios[:8] if "copy" in item.situation]
-    assert [step.kind for step in traps[0].injects] == ["admin", "file-crash"]
 
 
 def test_usual_nodes_are_honoured(plans, tmp_path):
@@ -394,27 +323,6 @@ def test_a_table_of_release_0_4_keeps_every_count(plans, tmp_path):
         counts = {f"{cell.effect}: {cell.node}, {cell.state}": cell.count for cell in cells}
         assert counts == {**stored, "crash: boss, serving": 6}
         planner.experience.write(file)
-
-
-@pytest.mark.thorough
-def test_a_rare_file_operation_is_provoked_at_the_first_try(plans, tmp_path):
-    planner = Planner(plans(nemeses=("kill", "file-crash")), tmp_path, ["node_count"])
-    operations = (
-        FileOperation("db", "write", "log", 3000),
-        FileOperation("db", "write", "vote", 20),
-        FileOperation("db", "rename", "peers", 20, count_at_start=9),
-    )
-    observed, played = Observed(file_operations=operations), Played(writes=3000)
-    hunted(planner, 1, observed=observed, played=played, load_s=10)
-    traps = {
-        step.params["files"]: step
-        for seed in (1, 2, 3)
-        for scenario in planner.choose_plan(seed).scenarios
-        for step in scenario.injects
-        if step.kind == "file-crash"
-    }
-    assert [name for name, trap in traps.items() if trap.params["at_start"]] == ["peers"]
-    assert [name for name, trap in traps.items() if "others" in trap.target] == ["vote"]
 
 
 @pytest.mark.parametrize("system", ["Lone", "Stateless"])

@@ -15,7 +15,7 @@ import splitbrain.hunt
 from splitbrain.cluster.embedded import disk
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan, RunResult
@@ -70,16 +70,12 @@ def result_of(plan: Plan, never: str = "", **given) -> TrialResult:
     """Return a valid run in which everything took hold but the kind `never`."""
     began = dict(enumerate(plan.scenarios[:PLAYED]))
     held = {at: all(one.kind != never for one in began[at].injects) for at in began}
-    files = (
-        FileOperation(plan.system, "rename", "*.tmp"),
-        FileOperation(plan.system, "write", "log"),
-    )
     result = TrialResult(
         plan=plan,
         status=Status.VALID,
         faults=Counter(one.kind for one in faults_of(began.values()) if one.kind != never),
         played=Played(took_hold=held, took_s=dict.fromkeys(held, 2.0), failovers_s=[0.7]),
-        observed=Observed(file_operations=files),
+        observed=Observed(declared=(plan.system,)),
         took_s=2 + plan.time_limit_s,
         load_s=plan.time_limit_s,
     )
@@ -201,22 +197,21 @@ def test_heavy_runs_mostly_write_and_get_what_needs_many_writes(tmp_path):
     def result(plan):
         valid, writes = result_of(plan), round(plan.rate_hz * plan.time_limit_s / 2)
         valid.played.writes = writes
-        snapshot = FileOperation("redis", "rename", "*.tmp", 3 * writes // 3000)
-        return replace(valid, observed=Observed(file_operations=(snapshot,)))
+        return valid
 
     def waits(plans):
         steps = [step for plan in plans for one in plan.scenarios[:PLAYED] for step in one.steps]
         return [step.count for step in steps if isinstance(step, AwaitWrites) and step.count > 99]
 
     registers, weights = planned(workloads=("register",)), Weights(race_runs=0)
-    plans = hunted(
-        without_chains(registers, tmp_path, ("node_count",), weights=weights), 17, result
-    )
+    planner = without_chains(registers, tmp_path, ("node_count",), weights=weights)
+    planner.experience.snapshot_periods = [3000]
+    plans = hunted(planner, 17, result)
     plans = [plan for plan in plans if not plan.fill_bytes]
     heavy = [plan for plan in plans if plan.rate_hz > 1000]
     assert [plan.parameters["reads"] for plan in heavy] == [1] * 5
     assert len(waits(heavy)) > len(heavy)
-    assert min(waits(heavy[1:])) >= 3000  # the first has seen no snapshot yet
+    assert min(waits(heavy[1:])) >= 3000  # the first does not know how fast writes succeed
     assert not waits(plan for plan in plans if plan not in heavy)
 
 
@@ -358,37 +353,17 @@ def test_little_time_goes_to_a_failure_that_was_seen(tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_single_node_gets_no_file_operation_or_command_that_needs_a_cluster(tmp_path):
+def test_a_single_node_gets_no_command_that_needs_a_cluster(tmp_path):
     def result(plan):
         if plan.node_count > 1:
-            files = (FileOperation("redis", "rename", f"{n}-*.tmp") for n in range(9))
-            return result_of(plan, observed=Observed(file_operations=(*files,)))
-        alone = Observed(file_operations=(FileOperation("redis", "write", "log"),))
+            return result_of(plan)
         played = Played(took_hold=dict.fromkeys(range(len(plan.scenarios)), False))
-        return result_of(plan, never="admin", observed=alone, played=played)
+        return result_of(plan, never="admin", played=played)
 
     named = planned(nemeses=("kill", "admin", "file-crash"), time_limit_s=60.0)
     plans = hunted(without_chains(named, tmp_path), 9, result)
     first, *_, last = (str(plan.scenarios) for plan in plans if plan.node_count == 1)
-    for word in ("admin", "*.tmp"):
-        assert (word in first, word in last) == (True, False), word
-    assert "at write log" in last
-
-
-@pytest.mark.thorough
-def test_a_single_node_does_not_only_wait_for_rare_file_operations(tmp_path):
-    def result(plan):
-        valid, writes = result_of(plan), round(plan.rate_hz * plan.time_limit_s / 2)
-        valid.played.writes = writes
-        rare = (FileOperation("redis", "delete", name, writes // 500) for name in "abcdef")
-        files = (*rare, FileOperation("redis", "write", "log", writes))
-        return replace(valid, observed=Observed(file_operations=files))
-
-    single = hunted(without_chains(planned(nemeses=("kill", "file-crash")), tmp_path), 9, result)[
-        -1
-    ]
-    assert single.node_count == 1
-    assert sum("at write log" in one.situation for one in single.scenarios[:6]) == 3
+    assert ("admin" in first, "admin" in last) == (True, False)
 
 
 @pytest.mark.thorough
@@ -532,30 +507,6 @@ def test_without_peers_a_disk_error_also_meets_a_start(tmp_path):
     assert (type(scenario.steps[-1]), scenario.steps[-1].fault) == (Heal, crash.id)
 
 
-@pytest.mark.thorough(after=1)
-@pytest.mark.parametrize(
-    ("count", "at_start", "crashes"), [(500, False, 8), (500, True, 8), (3, True, 1)]
-)
-def test_without_peers_crashes_meet_several_writes_of_a_commit(tmp_path, count, at_start, crashes):
-    observed = Observed(file_operations=(FileOperation("redis", "write", "log", count, at_start),))
-    planner = without_chains(planned(nemeses=("kill", "file-crash"), node_count=1), tmp_path)
-    plan = hunted(planner, 2, lambda plan: result_of(plan, observed=observed))[-1]
-    traps = next(one for one in plan.scenarios if one.situation.endswith("at write log")).injects
-    assert len({trap.params.get("nth", 1) for trap in traps}) == crashes
-    assert {trap.params["at_start"] for trap in traps} == {crashes == 1}
-    is_trap = [one.situation.endswith("at write log") for one in plan.scenarios[:10]]
-    assert (sum(is_trap) >= 5) == (crashes > 1)
-
-
-@pytest.mark.thorough
-def test_crashes_at_a_log_begin_with_a_follower_and_then_take_turns(tmp_path):
-    observed = Observed(file_operations=(FileOperation("redis", "write", "log", 500, False),))
-    planner = without_chains(planned(nemeses=("kill", "file-crash")), tmp_path)
-    plan = hunted(planner, 2, lambda plan: result_of(plan, observed=observed))[-1]
-    traps = [one.injects[0] for one in plan.scenarios if one.situation.endswith("at write log")]
-    assert [trap.target for trap in traps[:3]] == ["one-follower", "all", "leader"]
-
-
 @pytest.mark.thorough
 def test_one_run_of_a_system_without_peers_lets_it_idle(tmp_path):
     plans = hunted(without_chains(planned(nemeses=("kill", "packets"), node_count=1), tmp_path), 8)
@@ -614,20 +565,6 @@ def test_an_effect_that_came_only_on_a_single_node_is_new_to_a_cluster(tmp_path)
     hunted(without_chains(planned(nemeses=("disk",), node_count=1), tmp_path, ("node_count",)), 1)
     later = without_chains(planned(nemeses=("disk", "pause")), tmp_path)
     assert later.choose_plan(1).scenarios[1].situation == "disk fault: all, serving"
-
-
-@pytest.mark.thorough
-def test_a_workload_is_not_awaited_at_the_files_of_another(tmp_path):
-    def result(plan):
-        own = FileOperation("redis", "write", plan.workload, 500)
-        return result_of(plan, observed=Observed(file_operations=(own,)))
-
-    planner = without_chains(planned(nemeses=("kill", "file-crash")), tmp_path, ("node_count",))
-    plans = [plan for plan in hunted(planner, 9, result)[4:] if not plan.fill_bytes]
-    assert len(plans) == 4  # a run that fills the store has its own workload and faults
-    for plan in plans:
-        traps = [fault for fault in faults_of(plan.scenarios) if fault.kind == "file-crash"]
-        assert {trap.params["files"] for trap in traps} == {plan.workload}
 
 
 @pytest.mark.parametrize("reads_replicas", [False, True])

@@ -11,7 +11,7 @@ import pytest
 
 import splitbrain
 from splitbrain.core.effects import Effect
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.scenario import Inject
 from splitbrain.hunt.plans import make_base_plans
@@ -32,7 +32,6 @@ from splitbrain.planner.scenario_writer import write_scenario, write_throughout
 from splitbrain.planner.situations import Situation, State, weigh_situations
 from splitbrain.planner.step_writer import StepWriter
 from splitbrain.planner.times import Times
-from splitbrain.planner.trap_writer import write_crash_point
 from splitbrain.planner.tries import Tries
 from splitbrain.planner.weights import USUAL_WEIGHTS
 from splitbrain.runs.preparation.plan import PlanOptions
@@ -89,8 +88,6 @@ def written(situation, all_kinds):
     )
     if situation.state is State.THROUGHOUT:
         return write_throughout(writer, {})
-    if situation.state is State.AT_FILE:
-        return write_crash_point(writer, FileOperation("raft", "write", "log"), misses=0)
     return write_scenario(writer)
 
 
@@ -110,11 +107,7 @@ def with_roles(tmp_path):
 
 @pytest.mark.parametrize("data", [{"declared": ("db",)}, {"data_dirs": {"db": ("/db",), "b": ()}}])
 def test_a_role_without_data_gets_no_disk_faults(with_roles, data):
-    observed = Observed(
-        daemons={"boss": ("b",), "data": ("db",)},
-        file_operations=(FileOperation("db", "write", "log"),),
-        **data,
-    )
+    observed = Observed(daemons={"boss": ("b",), "data": ("db",)}, **data)
     lacks = {
         it.role: bool(it.explain_missing_files(observed)) for it in kinds("disk", system=with_roles)
     }
@@ -128,15 +121,14 @@ def test_each_state_has_the_steps_of_the_golden_file(tmp_path, with_roles):
         State.SURVEY: (Situation(CRASH, RANDOM_NODE, State.SURVEY), plain),
         State.NEEDED: (Situation(CRASH, RANDOM_NODE, State.NEEDED), plain),
         State.IDLE: (Situation(CRASH, RANDOM_NODE, State.IDLE), plain),
-        State.AT_FILE: (
-            Situation(CRASH, RANDOM_NODE, State.AT_FILE, other="write log"),
-            kinds("file-crash"),
-        ),
     }
     for own in (plain, kinds("kill", "partition", system=with_roles)):
         for situation in weigh_situations(own, USUAL_WEIGHTS):
             by_state.setdefault(situation.state, (situation, own))
-    lines, states = [], [state for state in State if state not in (State.CHAIN, State.OWN)]
+    lines, states = (
+        [],
+        [state for state in State if state not in (State.CHAIN, State.OWN, State.AT_FILE)],
+    )
     meanwhile = Situation(PACKETS, FOLLOWER, State.CATCHING_UP), plain  # it catches up under these
     for situation, own in (*(by_state[state] for state in states), meanwhile):
         scenario = written(situation, own)

@@ -1,8 +1,7 @@
-"""The observer: a process that counts incoming packets and the operations on data files.
+"""The observer: a process that counts incoming packets, and reports the folders with data.
 
 A system need not say which node leads or where it keeps its data, but faults need to know. The
-controller guesses the leader from the packets, and hunts choose crash points among the file
-operations.
+controller guesses the leader from the packets.
 
 After each *tick* of 0.1 s the observer writes a report to a file, which the command `observe`
 returns. That command also starts `data_finder`, a second process that traces daemons for a few
@@ -21,7 +20,6 @@ from typing import Any
 
 from . import background, daemon_records, paths, processes
 from .files import data_finder, ownership
-from .files.file_events import FileEvents
 
 _REPORT = paths.VOLATILE / "observed.json"
 _TICK_S = 0.1
@@ -118,17 +116,12 @@ def _watch() -> None:
     """Write the report after each tick, for ever.
 
     "heard" has the number of recent packets and their bytes, by sender, and "sizes" their most
-    common sizes. "files" has the counts of file operations since the start. "untrappable"
-    names the writes that no fault can intercept because they need no system call, with the reason.
+    common sizes.
     """
     import socket  # noqa: PLC0415 - costs milliseconds that other commands need not pay
 
-    files = FileEvents()
     raw_sockets = []
-    # A new observer counts from zero. The id lets the controller keep their counts apart.
-    report: dict[str, Any] = {"id": os.urandom(8).hex()}
-    if files.descriptor < 0:  # inotify could not be opened
-        report["reason"] = "files are not observed: raise fs.inotify.max_user_instances"
+    report: dict[str, Any] = {}
     try:  # raw sockets get a copy of what the firewall lets in, so they see partitions
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         raw_sockets = [socket.socket(socket.AF_INET, kind, protocol) for protocol in (_TCP, _UDP)]
@@ -139,14 +132,10 @@ def _watch() -> None:
     # The controller's SSH traffic is left out. The variable ends with the server's port.
     ssh_port = int(os.environ.get("SSH_CONNECTION", "22").split()[-1]).to_bytes(2, "big")
     for tick in itertools.count():
-        # Look for new data folders once a second, and at each tick until a file was used.
-        if tick % 10 == 0 or not report["files"]:
-            files.watch()
-            if ownership.is_lasting():
-                places = {n: daemon_records.created_places(n) for n in daemon_records.known()}
-                report["data_dirs"] = {name: folders for name, folders in places.items() if folders}
+        if tick % 10 == 0 and ownership.is_lasting():  # once a second
+            places = {name: daemon_records.created_places(name) for name in daemon_records.known()}
+            report["data_dirs"] = {name: folders for name, folders in places.items() if folders}
         time.sleep(_TICK_S)
-        files.read()
         recent.append(_packet_sizes([raw_socket.fileno() for raw_socket in raw_sockets], ssh_port))
 
         sizes = _merge_ticks(recent)
@@ -158,11 +147,6 @@ def _watch() -> None:
             socket.inet_ntoa(sender): Counter(lengths).most_common(_MOST_SIZES)
             for sender, lengths in sizes.items()
         }
-        report["files"] = [
-            [daemon, call, pattern, count, at_start]
-            for (daemon, call, pattern, at_start), count in files.counts.items()
-        ]
-        report["untrappable"] = files.untrappable
         paths.write_whole(_REPORT, json.dumps(report))
 
 

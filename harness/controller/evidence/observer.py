@@ -4,9 +4,6 @@ A system need not say where it keeps its data or which node leads, but faults ne
 agent on each node watches the daemons, and answers each request with a *report*:
 
     data_dirs    by daemon, the directories in which it was seen to keep data
-    files        the counts of file operations so far, from which a hunt chooses crash points
-    id           identifies the process that has counted them
-    untrappable  the file operations at which no crash can be triggered, each with the reason
     reason       why something could not be observed
     runs         whether any process of the daemons is alive and not paused
     heard        by the sender's address, the number of recent packets and their bytes
@@ -38,7 +35,7 @@ from splitbrain.controller.evidence.leader_guess import LeaderGuesser, Traffic
 from splitbrain.controller.hosts import Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.facets import Testbed
-from splitbrain.core.observed import FileOperation, Observed
+from splitbrain.core.observed import Observed
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.plugins.role_systems import reports_leader
@@ -65,9 +62,6 @@ class Observer:
             on_lasting_hosts=cluster.outlives_run,
         )
         self._daemons_with_data_dirs: tuple[str, ...] = ()
-        self._file_operations: dict[str, list[Any]] = {}
-        """The latest counts of file operations, by the id of the process that has observed them.
-        A node that reboots has a new such process, which counts from zero."""
         self._requests: dict[str, Future[Any]] = {}
         """The latest request for a report from each node, which may still be under way."""
         self._guesser = LeaderGuesser(cluster, plan.seed)
@@ -106,7 +100,7 @@ class Observer:
             self._fetch_reports(limit_s=None)
 
     def poll(self) -> None:
-        """Fetch the counts of file operations now and then, since a power cut loses them."""
+        """Fetch the inferred data directories now and then, since a power cut loses them."""
         if self._is_watching and time.monotonic() > self._polled_s + _POLL_S:
             self._fetch_reports(_REPORT_TIMEOUT_S)
 
@@ -117,16 +111,8 @@ class Observer:
         self._is_watching = False
         wait(self._requests.values())
         self._fetch_reports(limit_s=None)
-
-        operations = tuple(
-            FileOperation(*row) for rows in self._file_operations.values() for row in rows
-        )
         return self._observed.merged(
-            Observed(
-                file_operations=operations,
-                guesses=self._guesser.method_counts,
-                declared=self._daemons_with_data_dirs,
-            )
+            Observed(guesses=self._guesser.method_counts, declared=self._daemons_with_data_dirs)
         )
 
     # Guessing the leader.
@@ -230,13 +216,9 @@ class Observer:
             for name, paths in report["data_dirs"].items()
         }
         with self._lock:
-            untrappable = report.get("untrappable", {})
             self._observed = self._observed.merged(
-                Observed(
-                    data_dirs=reported_dirs, reason=report.get("reason"), untrappable=untrappable
-                )
+                Observed(data_dirs=reported_dirs, reason=report.get("reason"))
             )
-            self._file_operations[report.get("id")] = report.get("files", [])
         return report
 
 

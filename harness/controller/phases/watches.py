@@ -2,7 +2,7 @@
 
 Each *watch* gathers one thing that the history does not show, and that would be gone by the end:
 
-    observer   which files the daemons write, and which node seems to lead by its traffic
+    observer   where the daemons keep data, and which node seems to lead by its traffic
     threads    where the fault `thread-pause` has stopped threads, and which code has run
     files      each change of the data files, for a sweep
     leaks      how many file descriptors and threads each daemon has after each fault
