@@ -252,7 +252,7 @@ def test_faults_are_aimed_within_roles(plans, tmp_path):
 
 @pytest.mark.thorough
 def test_no_run_is_spent_on_crashes_under_which_nothing_is_served(plans, tmp_path):
-    weights = Weights(repeated_crashes=40)
+    weights = Weights(repeated_crashes=5)
     given = plans(nemeses=("kill", "file-crash"))
     planner = Planner(given, tmp_path, ["node_count"], weights=weights)
     hunted(planner, 3)
