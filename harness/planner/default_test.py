@@ -1,0 +1,110 @@
+"""Writes the *default test*, whose file operations a hunt sweeps.
+
+The problem: a sweep needs a test, and the user of a hunt has written none. That test must reach the
+file operations that come only once or seldom, and be short, since every crash image is judged with
+the history up to its point.
+
+The method: an ordinary run with a light load of mostly writes, on new hosts so that it has the
+first start. Its scenarios are the other events of a system's life: each admin command, a follower
+that misses writes and catches up, and a restart. Each is a scenario of its own, so that a refused
+command leaves the others in.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from splitbrain.core.fault import restrict_to_role
+from splitbrain.core.randomness import Keyed
+from splitbrain.core.run import Plan
+from splitbrain.core.scenario import (
+    AwaitFault,
+    AwaitRejoin,
+    AwaitWrites,
+    Heal,
+    Inject,
+    Scenario,
+    Step,
+)
+from splitbrain.core.value import Value
+from splitbrain.planner.common_steps import SOME_WRITES
+from splitbrain.planner.fault_kinds import (
+    ADMIN,
+    ALL,
+    CRASH,
+    FOLLOWER,
+    ONLY_NODE,
+    FaultKind,
+    filter_by_role,
+    select_simplest_kinds,
+)
+from splitbrain.planner.step_writer import INJECT_S
+from splitbrain.planner.times import Times
+
+LOAD_S = 1.0
+"""The least length of the load. It goes on for as long as the scenarios do."""
+MISSED_WRITES = 1200
+"""How many writes a follower misses, if they come in `MISSED_WRITES_S`. Many systems then have
+replaced their log by a snapshot."""
+MISSED_WRITES_S = 4.0
+
+
+def with_default_test(plan: Plan, kinds: Sequence[FaultKind], times: Times) -> Plan:
+    """Return a plan whose scenarios are the default test, as far as these kinds allow."""
+    ids = (f"step-{number}" for number in itertools.count(1))
+    rng = Keyed.of(plan.seed, "default test")
+    scenarios = []
+    used = []
+    for role in dict.fromkeys(kind.role for kind in kinds):
+        own = [kind for kind in filter_by_role(kinds, role) if kind.is_built_in]
+        for kind in select_simplest_kinds(own, ADMIN, CRASH):
+            used.append(kind.name_in_plan)
+            write = _write_commands if kind.effect == ADMIN else _write_restarts
+            for name, steps in write(kind, ids, times, rng):
+                scenarios.append(Scenario(f"default test: {name}", (*steps,), when="last"))
+    return replace(
+        plan,
+        scenarios=(*scenarios,),
+        nemeses=(*dict.fromkeys(used),),
+        time_limit_s=LOAD_S,
+        overtime=True,
+    )
+
+
+def _write_commands(
+    admin: FaultKind, ids: Iterator[str], times: Times, _rng: Keyed
+) -> Iterator[tuple[str, list[Step]]]:
+    for command in admin.context.commands:
+        target = restrict_to_role(admin.role, "all")
+        steps = _inject(admin, next(ids), target, times, {"command": command})
+        yield command, [*steps, AwaitWrites(SOME_WRITES, times.failover_s)]
+
+
+def _write_restarts(
+    crash: FaultKind, ids: Iterator[str], times: Times, rng: Keyed
+) -> Iterator[tuple[str, list[Step]]]:
+    if crash.has_spare_node:
+        away = next(ids)
+        follower = crash.target(crash.choose_supported_victim(FOLLOWER), rng)
+        yield (
+            "a follower catches up",
+            [
+                *_inject(crash, away, follower, times),
+                AwaitWrites(MISSED_WRITES, MISSED_WRITES_S),
+                Heal(away, 2 * times.restart_s),
+                AwaitRejoin(away, times.failover_limit_s),
+            ],
+        )
+    if {ALL, ONLY_NODE} & {*crash.victims}:
+        yield "restart", _inject(crash, next(ids), restrict_to_role(crash.role, "all"), times)
+
+
+def _inject(
+    kind: FaultKind, fault: str, target: Value, times: Times, params: Mapping[str, Value] = {}
+) -> list[Step]:
+    return [
+        Inject(fault, kind.name, target, params),
+        AwaitFault(fault, INJECT_S + times.failover_s),
+    ]
