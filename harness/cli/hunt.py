@@ -329,6 +329,7 @@ def _create_chooser(
     """
     from splitbrain.hunt.branches import Branches  # noqa: PLC0415
     from splitbrain.hunt.plans import choose_plan_for_seed  # noqa: PLC0415
+    from splitbrain.planner.file_sweep import FileSweep  # noqa: PLC0415
     from splitbrain.planner.planner import Planner  # noqa: PLC0415
 
     fixed_options = [name for name in _VARYING_OPTIONS if getattr(options, name) is not None]
@@ -336,7 +337,8 @@ def _create_chooser(
         return Branches(lambda seed: choose_plan_for_seed(plans, seed, fixed_options), branches)
 
     avoided = {effect for finding in accepted for effect in finding.avoid}
-    return Planner(plans, store, fixed_options, limit_s, avoided, has_accepted=bool(accepted))
+    planner = Planner(plans, store, fixed_options, limit_s, avoided, has_accepted=bool(accepted))
+    return FileSweep(planner)
 
 
 def _make_opening_line(system: str, cluster: str, request: Request, *, is_emulated: bool) -> str:

@@ -79,6 +79,7 @@ from splitbrain.store.summary_file import (
     Rechecked,
     lcov_of,
 )
+from splitbrain.sweep.image_plans import find_restore_step
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.check import show_path
 
@@ -524,6 +525,8 @@ class Hunt(Search):
             return "interrupted"
         if finding.known_as is not None:
             return f"the finding {finding.known_as} explains it"
+        if (image := find_restore_step(finding.example.plan)) is not None:
+            return f"its only fault is {image.crash}"
         if finding.is_harness_error and finding.example.path is not None:  # not simulated
             return "the harness itself failed"
         return None if self.shrinks else NO_SHRINK

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TypeAlias
 
 import msgspec
@@ -34,6 +35,7 @@ from splitbrain.analysis.controller_pause import starved_s
 from splitbrain.core.bug import KnownFinding
 from splitbrain.core.clues import LogForms
 from splitbrain.core.code_coverage import CodeCoverage
+from splitbrain.core.crash_states import Recovery
 from splitbrain.core.effects import Effect
 from splitbrain.core.errors import HarnessError, PluginError
 from splitbrain.core.facts import Facts
@@ -67,6 +69,7 @@ from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.places_files import read_coverage
 from splitbrain.store.run_directory import COVERAGE
+from splitbrain.sweep.image_plans import find_restore_step, is_screening, read_recoveries
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.judge import judge_run
@@ -143,6 +146,8 @@ class TrialResult:
     """Whether the run saved the state of an emulated machine, or continued from a saved state."""
     endings: frozenset[Ending] = frozenset()
     """How operations ended, if the run took place in an emulated machine."""
+    recoveries: Sequence[Recovery] = ()
+    """For a screening of crash images, how the system fared on each. Nothing else of it is kept."""
 
     @property
     def rules(self) -> Sequence[str]:
@@ -174,10 +179,8 @@ def try_plan(
                 prepared = prepare(plan)
             # Setting hosts up can take longer than a run, so use those of the previous run, if
             # they were kept. `shares_daemons` also allows reusing its daemons, where that is safe.
-            prepared, hosts = move_to_kept_hosts(prepared, shares_daemons=True)
-            result = execute(
-                plan, store=store, monitor=NullMonitor(), prepared=prepared, hosts=hosts
-            )
+            prepared, hosts = move_to_kept_hosts(prepared, shares_daemons=_may_share_daemons(plan))
+            result = _execute(plan, store, NullMonitor(), prepared, hosts)
     except HarnessError as error:  # only this plan cannot be used
         return summarize_unusable_plan(plan, error)
     return _summarize_for_hunt(plan, result, goals, accepted)
@@ -205,7 +208,7 @@ def prepare_for_hosts(
     prepared = prepare(plan)
     checkers = tuple(map(limit_search, prepared.checkers))
     experiment = replace(prepared.experiment, patience_s=patience_s)
-    if ends_at_violation:
+    if ends_at_violation and plan.script is None:
         experiment = end_load_at_violation(experiment, checkers)
     return replace(prepared, checkers=checkers, experiment=experiment)
 
@@ -240,8 +243,8 @@ def _execute_on_machines(
     plan: Plan, *, store: Path, monitor: Monitor, prepare_run: Callable[[Plan], Prepared]
 ) -> RunResult:
     """Execute a plan on virtual machines, which stay up between runs."""
-    prepared, hosts = move_to_kept_hosts(prepare_run(plan), shares_daemons=True)
-    return execute(plan, store=store, monitor=monitor, prepared=prepared, hosts=hosts)
+    prepared, hosts = move_to_kept_hosts(prepare_run(plan), shares_daemons=_may_share_daemons(plan))
+    return _execute(plan, store, monitor, prepared, hosts)
 
 
 def _execute_on_kept_hosts(
@@ -254,12 +257,29 @@ def _execute_on_kept_hosts(
 ) -> RunResult:
     """Execute a plan on the hosts that this worker keeps from one run to the next."""
     prepared = prepare_run(plan)
-    experiment = hosts.place_experiment(prepared.experiment, shares_daemons=True)
+    experiment = hosts.place_experiment(
+        prepared.experiment, shares_daemons=_may_share_daemons(plan)
+    )
     placed = replace(prepared, experiment=experiment)
-    result = execute(experiment.plan, store=store, monitor=monitor, prepared=placed, hosts=hosts)
+    result = _execute(experiment.plan, store, monitor, placed, hosts)
     # If this run has traced where the daemons keep their data, later runs need not.
     hosts.note_data_dirs(plan, result.evidence)
     return result
+
+
+def _may_share_daemons(plan: Plan) -> bool:
+    """Return False for the runs of a sweep, which need the first start."""
+    return not plan.records_files and find_restore_step(plan) is None
+
+
+def _execute(
+    plan: Plan, store: Path, monitor: Monitor, prepared: Prepared, hosts: KeptHosts | None
+) -> RunResult:
+    """Execute a plan. A screening is not stored, since its verdict means nothing."""
+    if not is_screening(plan):
+        return execute(plan, store=store, monitor=monitor, prepared=prepared, hosts=hosts)
+    with TemporaryDirectory(prefix="splitbrain-screening-") as folder:
+        return execute(plan, store=Path(folder), monitor=monitor, prepared=prepared, hosts=hosts)
 
 
 def summarize_unusable_plan(plan: Plan, error: HarnessError) -> TrialResult:
@@ -295,6 +315,11 @@ def _summarize_for_hunt(
     plan: Plan, result: RunResult, goals: Sequence[Goal], accepted: Sequence[KnownFinding] = ()
 ) -> TrialResult:
     """Return what a hunt needs to know about a run, which is more than other searches do."""
+    if is_screening(plan):
+        # The last image of a run that was stopped or has failed may be only half checked.
+        is_complete = not (result.interrupted or result.failure)
+        recoveries = read_recoveries(result)[: None if is_complete else -1]
+        return TrialResult(plan=plan, status=Status.UNKNOWN, recoveries=recoveries)
     trial = summarize_trial(plan, result)
     faults, effects = _count_faults(result)
     cluster_kind = catalog.cluster_kind(plan.cluster)

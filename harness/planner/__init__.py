@@ -11,6 +11,8 @@
     their steps             drafter, the modules *_writer and *_steps
     the report              tested, untested
 
+`file_sweep.py` shares the time between the planner and a sweep; it calls default_test, image_queue.
+
 Runs differ in ways that make bugs easier to see:
 
 - If the system may elect leaders, the runs 1, 3, 5 and so on only make one leader after another

@@ -16,6 +16,7 @@ import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from splitbrain import catalog
 from splitbrain.core.fault import restrict_to_role
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
@@ -38,10 +39,18 @@ from splitbrain.planner.fault_kinds import (
     ONLY_NODE,
     FaultKind,
     filter_by_role,
+    list_fault_kinds,
+    prepare_without_faults,
     select_simplest_kinds,
 )
+from splitbrain.planner.load_fitting import fit_clients
+from splitbrain.planner.planner import Planner
+from splitbrain.planner.profiles import Profile
+from splitbrain.planner.run_outline import RunOutline, RunSort
 from splitbrain.planner.step_writer import INJECT_S
 from splitbrain.planner.times import Times
+from splitbrain.planner.variation import vary_plan
+from splitbrain.planner.workload_turns import ACCUMULATING_WORKLOADS, REGISTER
 
 LOAD_S = 1.0
 """The least length of the load. It goes on for as long as the scenarios do."""
@@ -49,10 +58,62 @@ MISSED_WRITES = 1200
 """How many writes a follower misses, if they come in `MISSED_WRITES_S`. Many systems then have
 replaced their log by a snapshot."""
 MISSED_WRITES_S = 4.0
+PROFILE = Profile(mostly_writes=True, rate_share=2.0, fixed=("time_limit_s", "rate_hz"))
 
 
-def with_default_test(plan: Plan, kinds: Sequence[FaultKind], times: Times) -> Plan:
-    """Return a plan whose scenarios are the default test, as far as these kinds allow."""
+def plan_default_test(planner: Planner, seed: int) -> Plan:
+    """Return the plan of the next recording.
+
+    Recordings alternate between one node, which is quicker and which no replica repairs, and the
+    usual nodes. Two of them draw all options, and the next two keep the usual ones.
+    """
+    hunt, knowledge = planner.hunt, planner.knowledge
+    turn = knowledge.experience.recordings
+    uses_one_node = planner.single_node.is_allowed and turn % 2 == 0
+    fixed = (*PROFILE.fixed, *(("options",) if turn // 2 % 2 else ()))
+    profile = replace(PROFILE, uses_one_node=uses_one_node, fixed=fixed)
+    sort = RunSort(
+        profile=profile,
+        preferred_workloads=(),
+        is_early=True,
+        draws_all_options=True,
+        prefers_fewest_clients=False,
+        fill_number=0,
+    )
+    workloads = _list_workloads(planner)
+    outline = RunOutline(
+        seed=seed,
+        sort=sort,
+        workload=workloads[turn // 4 % len(workloads)],
+        is_first_of_workload=True,
+        available_s=LOAD_S,
+        avoided=(),
+        survey_kind=None,
+    )
+    times = knowledge.estimate_times()
+    plan = fit_clients(hunt, vary_plan(hunt, outline), profile, times, has_timed_failover=False)
+    plan = replace(
+        plan,
+        records_files=True,
+        data_dirs=knowledge.experience.observed.data_dirs,
+        time_limit_s=plan.time_limit_s if "time_limit_s" in hunt.fixed else LOAD_S,
+    )
+    # A hunt that sweeps may crash nodes, even if it has only faults at file operations.
+    kinds = list_fault_kinds(
+        prepare_without_faults(replace(plan, nemeses=("kill?", *plan.nemeses))), times.failover_s
+    )
+    return _add_scenarios(plan, kinds, times)
+
+
+def _list_workloads(planner: Planner) -> list[str]:
+    """Return the workloads to record: first the user's, then those that show each lost write."""
+    names = [name for name in planner.hunt.plans if name not in planner.workloads.unfit]
+    own = [name for name in names if not catalog.is_builtin("workload", name)]
+    strict = [name for name in (*ACCUMULATING_WORKLOADS, REGISTER) if name in names]
+    return [*own, *strict] or names or [*planner.hunt.plans]
+
+
+def _add_scenarios(plan: Plan, kinds: Sequence[FaultKind], times: Times) -> Plan:
     ids = (f"step-{number}" for number in itertools.count(1))
     rng = Keyed.of(plan.seed, "default test")
     scenarios = []
@@ -64,13 +125,7 @@ def with_default_test(plan: Plan, kinds: Sequence[FaultKind], times: Times) -> P
             write = _write_commands if kind.effect == ADMIN else _write_restarts
             for name, steps in write(kind, ids, times, rng):
                 scenarios.append(Scenario(f"default test: {name}", (*steps,), when="last"))
-    return replace(
-        plan,
-        scenarios=(*scenarios,),
-        nemeses=(*dict.fromkeys(used),),
-        time_limit_s=LOAD_S,
-        overtime=True,
-    )
+    return replace(plan, scenarios=(*scenarios,), nemeses=(*dict.fromkeys(used),), overtime=True)
 
 
 def _write_commands(

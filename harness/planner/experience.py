@@ -67,6 +67,10 @@ class Experience(msgspec.Struct, kw_only=True):
     """What was seen on the nodes, such as the data directories."""
     snapshot_periods: list[int] = []
     """For each file operation that suggests a snapshot, the writes of clients between two calls."""
+    recordings: int = 0
+    """How often the default test was recorded for a sweep."""
+    swept: dict[str, list[str]] = {}
+    """For each workload with its nodes and options, the crash images that are judged, by name."""
 
     def __post_init__(self) -> None:
         counts = self.count_by_situation()
@@ -95,9 +99,12 @@ class Experience(msgspec.Struct, kw_only=True):
     def add_survey(self, role: str | None, design: Design) -> None:
         self.surveys[role or ""] = [*self.get_surveys(role), design][-VOTING_SURVEYS:]
 
+    def cover(self, situations: Iterable[Situation]) -> None:
+        self.covered = [*(self.count_by_situation() + Counter(situations)).items()]
+
     def add(self, result: TrialResult, came_about: Iterable[Situation]) -> None:
         """Add the measurements of a run. came_about: the situations that occurred in it."""
-        self.covered = [*(self.count_by_situation() + Counter(came_about)).items()]
+        self.cover(came_about)
         played = result.played  # what the run measured while it played its scenarios
         self.observed = self.observed.merged(result.observed)
         self.failovers_s = [*self.failovers_s, *played.failovers_s][-_TIMES_KEPT:]

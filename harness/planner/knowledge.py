@@ -76,6 +76,9 @@ class Knowledge:
 
         self.experience.effects |= self._effects
         self.experience.add(result, covered)
+        self.save()
+
+    def save(self) -> None:
         self.experience.write(self._file)
 
     def _add_scenarios(

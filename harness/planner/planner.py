@@ -15,6 +15,8 @@ happened. The planner knows nothing about the system at first, and learns while 
 4. The run plays as many as it has time for. `learn` counts a situation only if its faults took
    hold, and the run had a verdict. It also notes how long failovers take, and where the data is.
 
+`file_sweep.py` puts the runs of a sweep between these.
+
 All of this only aims faults: a wrong guess wastes time, and cannot change a verdict. Nothing here
 may know about a particular bug, system or version. `make planner` measures a change.
 
@@ -98,20 +100,20 @@ class Planner:
     ) -> None:
         experiments = {plan.workload: prepare_without_faults(plan) for plan in plans}
         usual = experiments[plans[0].workload]
-        self._hunt = make_hunt_settings(plans, usual, fixed, limit_s, weights)
+        self.hunt = make_hunt_settings(plans, usual, fixed, limit_s, weights)
 
         # What finished runs have shown.
-        self._knowledge = Knowledge(usual, locate_experience_file(store, plans[0]))
-        self.experience = self._knowledge.experience
-        kinds = self._knowledge.list_usual_kinds()
+        self.knowledge = Knowledge(usual, locate_experience_file(store, plans[0]))
+        self.experience = self.knowledge.experience
+        kinds = self.knowledge.list_usual_kinds()
         self._repeats = Repeats(frozenset(avoided), weights.avoided_share)
         self._costs = RunCosts()
-        self._single_node = SingleNode(is_allowed=self._hunt.may_reduce_to_one_node(kinds))
+        self.single_node = SingleNode(is_allowed=self.hunt.may_reduce_to_one_node(kinds))
         self._judged_workloads: set[str] = set()
         """The workloads that have had a run with a verdict in this hunt."""
 
         # What has been planned.
-        self._workloads = _make_workload_turns(experiments, self.experience)
+        self.workloads = _make_workload_turns(experiments, self.experience)
         self._surveys_by_role: Counter[str | None] = Counter()
         self._under_way: dict[int, Plan] = {}
         """The plans of the unfinished runs, by seed."""
@@ -121,15 +123,15 @@ class Planner:
         # What stays the same throughout the hunt.
         self._has_faults = bool(kinds)
         self._user_scenarios = own_scenarios.draw_scenarios(
-            usual, Keyed.of(plans[0].seed), self._knowledge.estimate_times().failover_s
+            usual, Keyed.of(plans[0].seed), self.knowledge.estimate_times().failover_s
         )
         # Faults of files cannot be planned until a run has shown where the system keeps its data.
         lacks_files = any(kind.explain_missing_files(self.experience.observed) for kind in kinds)
         self._rotation = Rotation(
-            hunt=self._hunt,
-            runs_before_hunt=self._workloads.runs.total(),
+            hunt=self.hunt,
+            runs_before_hunt=self.workloads.runs.total(),
             faultless_every=choose_faultless_interval(kinds, avoided, has_accepted=has_accepted),
-            has_short_first_run=lacks_files and is_short_run_worthwhile(self._hunt),
+            has_short_first_run=lacks_files and is_short_run_worthwhile(self.hunt),
         )
 
     def choose_plan(self, seed: int, left_s: float | None = None) -> Plan:
@@ -138,7 +140,7 @@ class Planner:
         left_s: the time that the hunt has left; None stands for all of its time.
         """
         if seed not in self._under_way:
-            outline = self._outline_run(seed, self._hunt.limit_s if left_s is None else left_s)
+            outline = self._outline_run(seed, self.hunt.limit_s if left_s is None else left_s)
             self._under_way[seed] = self._add_upgrade(self._plan_run(outline))
         return self._under_way[seed]
 
@@ -148,54 +150,54 @@ class Planner:
         A run that was reduced to one node does not count if the system cannot serve that way.
         """
         was_planned_here = self._under_way.pop(result.plan.seed, None) is not None
-        if was_planned_here and self._hunt.is_reduced_to_one_node(result.plan):
-            return self._single_node.record_run(result)
+        if was_planned_here and self.hunt.is_reduced_to_one_node(result.plan):
+            return self.single_node.record_run(result)
         return True
 
     def learn(self, result: TrialResult, new: int) -> None:
         """Learn from a run that counts. `new` belongs to the protocol, and is not needed here."""
         workload = result.plan.workload
-        self._knowledge.add(result, self._situation_by_name)
+        self.knowledge.add(result, self._situation_by_name)
         self._costs.add(result)
         # Drop a workload that the system's client does not fit, unless it has had a verdict.
         unfit = explain_unfit_client(result.run.verdicts) if result.run is not None else None
         if unfit is not None and workload not in self._judged_workloads:
-            self._workloads.unfit[workload] = unfit
+            self.workloads.unfit[workload] = unfit
         if result.status is not Status.UNKNOWN:
             self._judged_workloads.add(workload)
         self._repeats.learn(
             result,
-            self._knowledge.list_usual_kinds(),
-            is_reduced_to_one_node=self._hunt.is_reduced_to_one_node(result.plan),
+            self.knowledge.list_usual_kinds(),
+            is_reduced_to_one_node=self.hunt.is_reduced_to_one_node(result.plan),
         )
 
     def summarize_tested(self) -> Tested:
         """Return the part of the hunt's report that says what was tested, and what was not."""
         unjudged_workloads = [
-            name for name in self._hunt.plans if name not in self._judged_workloads
+            name for name in self.hunt.plans if name not in self._judged_workloads
         ]
         return summarize_hunt(
-            self._knowledge,
-            self._hunt.weights,
+            self.knowledge,
+            self.hunt.weights,
             unjudged_workloads,
-            self._workloads.unfit,
+            self.workloads.unfit,
             self._user_scenarios,
         )
 
     def _outline_run(self, seed: int, left_s: float) -> RunOutline:
         """Decide on the sort, survey and workload of the next run, and count them as started."""
         rng = Keyed.of(seed, "planner")
-        started_runs = self._workloads.runs.total()
+        started_runs = self.workloads.runs.total()
         # A trait is a property of a run, such as the effect of one of its faults, or having only
         # one node. Those that the runs with a frequent failure share are usually avoided.
         avoided = self._repeats.draw_avoided_traits(rng.child("avoided"))
         profiles = ProfileChooser(
-            hunt=self._hunt,
-            kinds=self._knowledge.list_usable_kinds(),
+            hunt=self.hunt,
+            kinds=self.knowledge.list_usable_kinds(),
             avoided=avoided,
             left_s=left_s,
-            may_use_one_node=self._single_node.is_allowed and ONLY_NODE not in avoided,
-            is_leaderless=self._knowledge.leaders.decide_design(None).leadership is Leadership.NONE,
+            may_use_one_node=self.single_node.is_allowed and ONLY_NODE not in avoided,
+            is_leaderless=self.knowledge.leaders.decide_design(None).leadership is Leadership.NONE,
         )
         # The run's number decides its sort: its profile, and whether it is short or has no faults.
         sort = self._rotation.choose_sort(started_runs + 1, profiles)
@@ -203,7 +205,7 @@ class Planner:
         survey_kind = None
         if sort.profile.allows_survey and not sort.is_faultless and not self._is_surveying():
             survey_kind = choose_survey_kind(
-                self._knowledge, avoided, self._surveys_by_role, started_runs
+                self.knowledge, avoided, self._surveys_by_role, started_runs
             )
         preferred = sort.preferred_workloads
         if survey_kind is not None:
@@ -211,12 +213,12 @@ class Planner:
             preferred = (REGISTER,)  # its keys spread over all shards
 
         # A workload is not avoided after a failure, since code with one bug often has more.
-        workload = self._workloads.assign_next_run(rng, preferred, is_heavy=sort.profile.is_heavy)
+        workload = self.workloads.assign_next_run(rng, preferred, is_heavy=sort.profile.is_heavy)
         return RunOutline(
             seed=seed,
             sort=sort,
             workload=workload,
-            is_first_of_workload=self._workloads.runs[workload] == 1,
+            is_first_of_workload=self.workloads.runs[workload] == 1,
             available_s=min(left_s, SHORTEST_LOAD_S) if sort.is_short else left_s,
             avoided=avoided,
             survey_kind=survey_kind,
@@ -224,10 +226,10 @@ class Planner:
 
     def _plan_run(self, outline: RunOutline) -> Plan:
         """Turn an outline into a full plan: its nodes and options, its load, and its faults."""
-        plan = vary_plan(self._hunt, outline)
+        plan = vary_plan(self.hunt, outline)
         # An observing run infers the leader and data directories.
         plan = replace(plan, observes=True, data_dirs=self.experience.observed.data_dirs)
-        times = self._knowledge.estimate_times()
+        times = self.knowledge.estimate_times()
         if outline.sort.is_faultless:
             return replace(self._fit_load(plan, outline, times), nemeses=(), upgrade_to=None)
 
@@ -239,17 +241,17 @@ class Planner:
 
     def _fit_load(self, plan: Plan, outline: RunOutline, times: Times) -> Plan:
         """Set the length and clients of a run. times: estimates, such as that of a failover."""
-        hunt = self._hunt
+        hunt = self.hunt
         # A hunt without any faults always sends at the full rate.
         profile = outline.profile if self._has_faults else HEAVY
         plan = make_time_to_fill_or_idle(hunt, plan, outline.sort)
         plan = fit_length(hunt, plan, profile, times, costs=self._costs, left_s=outline.available_s)
-        has_timed_failover = self._knowledge.leaders.has_timed_failover
+        has_timed_failover = self.knowledge.leaders.has_timed_failover
         return fit_clients(hunt, plan, profile, times, has_timed_failover=has_timed_failover)
 
     def _add_faults(self, plan: Plan, outline: RunOutline, times: Times) -> Plan:
         """Return a plan with its scenarios, and remember their situations."""
-        knowledge = self._knowledge
+        knowledge = self.knowledge
         try:
             all_kinds = knowledge.list_kinds_for_plan(plan, times.failover_s)
         except UsageError:
@@ -257,13 +259,13 @@ class Planner:
         if not all_kinds:
             return plan
 
-        workloads = self._hunt.plans.keys() - self._workloads.unfit.keys()
-        kinds = list_allowed_kinds(all_kinds, outline, knowledge, self._single_node, workloads)
+        workloads = self.hunt.plans.keys() - self.workloads.unfit.keys()
+        kinds = list_allowed_kinds(all_kinds, outline, knowledge, self.single_node, workloads)
         scenario_s = self._costs.estimate_scenario_s(times)
         # What unfinished runs will probably play counts as tried, so that parallel runs differ.
         expected = self._list_expected_scenarios(scenario_s)
         chosen = draw_faults(
-            self._hunt,
+            self.hunt,
             outline,
             plan,
             kinds=kinds,
@@ -274,7 +276,7 @@ class Planner:
         )
         self._situation_by_name.update(chosen.situation_by_name)
 
-        plan = with_scenarios(self._hunt, plan, chosen.scenarios, kinds)
+        plan = with_scenarios(self.hunt, plan, chosen.scenarios, kinds)
         return filling.delay_faults_until_filled(plan) if outline.profile.fills_first else plan
 
     def _add_upgrade(self, plan: Plan) -> Plan:

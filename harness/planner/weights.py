@@ -60,6 +60,8 @@ class Weights:
     Disk faults, crashes and thread pauses count as testing storage."""
 
     # Runs.
+    sweep_share: float = 0.2
+    """The share of the clusters' time for the sweep of file operations."""
     chain_share: float = 0.5
     """The share of runs that have only chains, in which several leaders fail in a row. It applies
     if the system may elect leaders."""
@@ -104,6 +106,7 @@ class Weights:
         return replace(
             self,
             beside_storage=0.2,
+            sweep_share=0.3,
             damage_share=0.9,
             few_clients_share=0.4,
             light_runs=2,

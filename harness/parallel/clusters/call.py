@@ -72,7 +72,9 @@ class Call(NullMonitor):
             if result.failure is not None and "install" not in phases:
                 raise NoHostsError(result.failure)
             digest = self._reduce_result(result)
-            if self.digest is not None and result.valid:
+            if not result.path.exists():  # the run has used a store of its own
+                return digest, None
+            if self.digest is not None and result.valid and not self.plan.records_files:
                 keep_summary(result.path)
             return digest, RunCopy.of(result.path)
 
