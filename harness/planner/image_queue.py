@@ -72,7 +72,7 @@ class ImageQueue:
             if recovery.trouble is None:
                 self.note_judged(crash)
             else:
-                # A loss after a power cut may be known or accepted, and must not hide one after a kill.
+                # A loss after a power cut may be known, and must not hide one after a kill.
                 cause = "power cut" if crash.crash in POWER_CUTS else "kill"
                 self.suspects.append((f"{cause}: {recovery.trouble.signature}", crash))
         self._drop_decided_suspects()
