@@ -91,7 +91,7 @@ class Nemesis(Plugin):
     stops_cleanly: bool = False
     """Whether it shuts daemons down cleanly, so that hunts may use it in place of `stop`."""
     at_file_operations: bool = False
-    """Whether it takes the parameters of `file-crash`, so that hunts may use it in its place."""
+    """Whether it waits for a file operation, like `file-crash`. Hunts then use it only alone."""
 
     # Any return value is accepted. If it is not JSON, the fault merely counts as unproved.
     @MemberSpec(required=True, accepts=object)

@@ -91,12 +91,3 @@ def test_the_first_leftover_is_reported(listed):
     ownership.note_leftover("db", "/srv/first")
     ownership.note_leftover("db", "/srv/second")
     assert ownership.leftover().startswith("/srv/first ")
-
-
-def test_calls_are_counted_for_files_that_are_or_were_the_systems(listed, tmp_path):
-    assert ownership.OwnFiles().has_used("/srv/other")
-    ownership.begin(loses_power=False)
-    own = ownership.OwnFiles()
-    Creations().add("db", "/srv/removed", "1 1")
-    used = [*map(own.has_used, ("/srv/removed", str(tmp_path / "a"), "/srv/other"))]
-    assert used == [True, True, False]

@@ -64,7 +64,6 @@ def test_a_declared_directory_owns_its_content_but_no_sibling_with_a_longer_name
     outside = [write(srv / "data2/db"), write(srv / "data.backup"), srv / "dat", srv]
     own = OwnFiles()
     assert [path for path in (*inside, *outside) if own.may_touch(path)] == inside
-    assert [path for path in (*inside, *outside) if own.has_used(str(path))] == inside
     assert left(srv) == {"data2", "data2/db", "data.backup"}
 
 
@@ -154,7 +153,6 @@ def test_a_created_file_is_owned_only_while_that_very_file_is_there(srv):
     kept, replaced = created(write(srv / "kept")), created(write(srv / "replaced"))
     write(srv / "theirs").replace(replaced)
     assert (own.may_touch(kept), own.may_touch(replaced)) == (True, False)
-    assert own.has_used(str(replaced))
     assert left(srv) == {"replaced"}
 
 

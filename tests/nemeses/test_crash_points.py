@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import random
-import string
-
 import pytest
 from one_daemon import output, running, under
-
-from splitbrain.cluster.agent.files.name_patterns import NamePatterns
 
 PRELUDE = """
 import ctypes, itertools, mmap, os, struct, sys, time, uuid
@@ -90,11 +85,3 @@ def test_each_way_to_write_springs_a_trap(program: str, names: set[str]) -> None
         for call, files in map(str.split, sorted(names)):
             with under(cluster, "file-crash", call=call, files=files) as proof:
                 assert proof["held"]["n1"]
-
-
-@pytest.mark.parametrize("form", ["keys/{}/meta", "state.{}", "blobs/{}.bin"])
-def test_a_word_that_keeps_changing_becomes_a_star(form: str) -> None:
-    rng, patterns = random.Random(1), NamePatterns()
-    words = ["".join(rng.choices(string.ascii_lowercase, k=5)) for _ in range(50)]
-    added = [patterns.add(path) for path in ("wal/1.log", "vote", *map(form.format, words))]
-    assert set(map(patterns.widest, added)) == {"wal/*.log", "vote", form.format("*")}

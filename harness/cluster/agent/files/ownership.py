@@ -74,16 +74,6 @@ class OwnFiles:
             if own_links[status.st_dev, status.st_ino] >= status.st_nlink
         ]
 
-    def has_used(self, path: str) -> bool:
-        """Return whether a file of the system is or was at a path.
-
-        This test is weaker than `may_touch`. It suffices for counting system calls on the path.
-        """
-        if not self._is_lasting:
-            return True
-        self.created.refresh()
-        return path in self.created.daemon_of or self.is_declared(os.path.realpath(path))
-
     def is_declared(self, real_path: str) -> bool:
         """Return whether a path is in a declared directory, or in that of the harness."""
         return any(f"{real_path}/".startswith(f"{folder}/") for folder in self._folders)
