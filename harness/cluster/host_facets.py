@@ -241,13 +241,13 @@ class AgentDataFiles(HostFacet[Mapping[str, Value]]):
     def __init__(self, host: Callable[[str], AgentHost], addresses: Mapping[str, str]) -> None:
         super().__init__(host, addresses)
         self._whole_host = host
-        self._recordings: Mapping[str, NodeRecording] = {}
+        self._recordings: dict[str, NodeRecording] = {}
 
     def begin_recording(
         self, nodes: Sequence[str], places: Mapping[str, Sequence[str]] | None = None
     ) -> None:
         self._require_known(nodes)
-        self._recordings = on_nodes(
+        self._recordings |= on_nodes(
             nodes, lambda node: NodeRecording(self._whole_host(node), places or {})
         )
 

@@ -111,6 +111,17 @@ def plan_trial(survey: FileSurvey, crash: CrashAtPoint) -> Plan:
     return _make_plan(survey, [make_restore_step(survey, crash)])
 
 
+def find_restore_step(plan: Plan) -> RestoreImage | None:
+    """Return the first image of a screening or a trial; None for any other plan."""
+    steps = (call.step for call in plan.script.calls) if plan.script else ()
+    return next((step for step in steps if isinstance(step, RestoreImage)), None)
+
+
+def is_screening(plan: Plan) -> bool:
+    step = find_restore_step(plan)
+    return step is not None and step.patience_s is not None
+
+
 def read_recoveries(result: RunResult) -> Sequence[Recovery]:
     """Return the outcome of each image of a run. One that has ended early has fewer."""
     return crash_states.read_recoveries(result.evidence.facts)

@@ -21,6 +21,20 @@ from splitbrain.plugins.role_systems import parts_of
 from splitbrain.store.run_directory import RunDirectory
 
 
+def list_inferred_folders(run: RunState, node: str) -> dict[str, list[str]]:
+    """Return by daemon the inferred data directories that a sweep may record and restore.
+
+    They are a guess, but a record ends at the first change of a file elsewhere, so its images are
+    complete. Hosts that outlive the run may have files of others there, and get none.
+    """
+    inferred = {} if run.cluster.outlives_run else run.plan.data_dirs
+    return {
+        daemon: [path.replace("{node}", node) for path in paths]
+        for daemon, paths in inferred.items()
+        if paths
+    }
+
+
 @dataclass(slots=True)
 class FileRecorder:
     """Does nothing unless the plan asks for a recording."""
@@ -36,7 +50,8 @@ class FileRecorder:
         self._problem = self._find_problem(specs)
         if self._problem is None:
             assert run.cluster.data_files is not None
-            run.cluster.data_files.begin_recording([*specs])
+            for node in specs:
+                run.cluster.data_files.begin_recording([node], list_inferred_folders(run, node))
             run.node_setup.note_layout(specs, Quorum.of(run.experiment.facts))
 
     def end(self) -> None:
@@ -57,7 +72,8 @@ class FileRecorder:
         cluster, system = self.run.cluster, self.run.system
         if cluster.data_files is None or find_operated_daemons(cluster) is None:
             return "splitbrain must start the daemons itself, on embedded, Vagrant or SSH hosts"
-        if not any(spec.data_dirs for node in specs for spec in specs[node]):
+        is_inferred = any(list_inferred_folders(self.run, node) for node in specs)
+        if not (is_inferred or any(spec.data_dirs for node in specs for spec in specs[node])):
             return "no daemon declares `data_dirs`"
         if not system.survives_full_stop or Facts(system.facts).tolerates_memory_loss is not None:
             return "the system does not promise to survive a crash of all its nodes"

@@ -20,6 +20,7 @@ from typing import Any
 from msgspec import structs, to_builtins
 
 from splitbrain.controller.clients.event_interpreter import UnfinishedPhase
+from splitbrain.controller.evidence.file_recording import list_inferred_folders
 from splitbrain.controller.faults.pacer import Pacer, Waiting
 from splitbrain.controller.phases.replicas import ReplicaEvidence
 from splitbrain.controller.phases.run_state import RunState
@@ -171,10 +172,11 @@ class CrashSteps:
             cluster.put_for_test(put.node, put.content.data, put.path, mode=put.mode)
 
         def restore(node: str) -> None:
+            inferred = list_inferred_folders(self.run, node)
             folders = {
                 path: it.name
                 for it in daemons.get_specs(node)
-                for path in (*it.data_dirs, *it.rewritten_dirs)
+                for path in (*(it.data_dirs or inferred.get(it.name, ())), *it.rewritten_dirs)
             }
             request = {"folders": folders, **to_builtins(step.images[node])}
             daemons.ask_about_files(node, "restore-files", request)
