@@ -4,7 +4,7 @@ The problem: a sweep needs a test, and the user of a hunt has written none. That
 file operations that come only once or seldom, and be short, since every crash image is judged with
 the history up to its point.
 
-The method: an ordinary run with a light load of mostly writes, on new hosts so that it has the
+The method: an ordinary run with a load of mostly writes, on new hosts so that it has the
 first start. Its scenarios are the other events of a system's life: each admin command, a follower
 that misses writes and catches up, and a restart. Each is a scenario of its own, so that a refused
 command leaves the others in.
@@ -54,11 +54,10 @@ from splitbrain.planner.workload_turns import ACCUMULATING_WORKLOADS, REGISTER
 
 LOAD_S = 1.0
 """The least length of the load. It goes on for as long as the scenarios do."""
-MISSED_WRITES = 1200
-"""How many writes a follower misses, if they come in `MISSED_WRITES_S`. Many systems then have
-replaced their log by a snapshot."""
-MISSED_WRITES_S = 4.0
-PROFILE = Profile(mostly_writes=True, rate_share=2.0, fixed=("time_limit_s", "rate_hz"))
+LONGEST_WRITING = AwaitWrites(1200, within_s=5.0)
+"""After so many writes, many systems have replaced their log by a snapshot. A follower misses them
+if one can be spared."""
+PROFILE = Profile(mostly_writes=True, rate_share=5.0, fixed=("time_limit_s", "rate_hz"))
 
 
 def plan_default_test(planner: Planner, seed: int) -> Plan:
@@ -147,13 +146,14 @@ def _write_restarts(
             "a follower catches up",
             [
                 *_inject(crash, away, follower, times),
-                AwaitWrites(MISSED_WRITES, MISSED_WRITES_S),
+                LONGEST_WRITING,
                 Heal(away, 2 * times.restart_s),
                 AwaitRejoin(away, times.failover_limit_s),
             ],
         )
     if {ALL, ONLY_NODE} & {*crash.victims}:
-        yield "restart", _inject(crash, next(ids), restrict_to_role(crash.role, "all"), times)
+        restart = _inject(crash, next(ids), restrict_to_role(crash.role, "all"), times)
+        yield "restart", restart if crash.has_spare_node else [LONGEST_WRITING, *restart]
 
 
 def _inject(

@@ -128,11 +128,12 @@ class FileSweep:
     def _begin_queue(self, survey: FileSurvey, result: TrialResult) -> None:
         plan, experience = result.plan, self._knowledge.experience
         if survey.not_swept:
-            self._untested["sweep of the files"] = f"without {'; '.join(survey.not_swept)}"
+            self._untested["what the sweep leaves out"] = "; ".join(survey.not_swept)
         if not survey.points:  # another recording would have none either
             self._effects = frozenset()
             return
-        experience.snapshot_periods = _guess_snapshot_periods(survey, result.played.writes)
+        if periods := _guess_snapshot_periods(survey, result.played.writes):
+            experience.snapshot_periods = periods
 
         set_up = canonical([plan.workload, plan.node_count, {**plan.options}])
         crashes = [it for it in survey.crashes if _get_effect(it) in self._effects]
@@ -198,11 +199,11 @@ def _get_effect(crash: CrashAtPoint) -> str:
 
 
 def _guess_snapshot_periods(survey: FileSurvey, writes: int) -> list[int]:
-    """Return the writes of clients between two calls, for each rename or deletion that recurs."""
+    """Return the writes of clients between two calls, for each rename or deletion under load."""
+    load_ns = survey.evidence.phase_start_ns("main") or 0
     calls: Counter[tuple[str, str]] = Counter()
     for point in survey.points:
-        call = survey.moments[point.name].point
-        if call is not None and call.call in ("rename", "delete"):
+        moment = survey.moments[point.name]
+        if moment.point and moment.point.call in ("rename", "delete") and moment.at_ns > load_ns:
             calls[point.source, point.text] += point.count
-    # A call that comes once or twice probably belongs to a start.
-    return sorted({writes // count for count in calls.values() if 2 < count <= writes})
+    return sorted({writes // count for count in calls.values() if count <= writes})
