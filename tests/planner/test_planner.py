@@ -123,9 +123,7 @@ def test_twelve_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     assert first == planner.experience.kinds.keys() > {"disk", "file-power", "clock"}
     tested = planner.summarize_tested()
     assert sum(one.count == 0 for one in tested.situations) < len(tested.situations) / 10
-    assert {"just elected", "throughout"} < {
-        one.state for one in tested.situations if one.count
-    }
+    assert {"just elected", "throughout"} < {one.state for one in tested.situations if one.count}
     assert 30 < sum(plan.scenarios[-1].when == "last" for plan in plans) < 55
 
 

@@ -16,8 +16,8 @@ from splitbrain.core.verdict import found_anomalies
 
 DEBIAN = "Debian"
 """In place of a release: the one that is installed, as NATS 2.9.10 is on Debian 12."""
-_CRASH = "kill|stop|restart|reboot|power|file-crash|file-power|failpoint"
-_POWER = "power|file-power"
+_CRASH = "kill|stop|restart|reboot|power|file-crash|file-power|failpoint|image-crash|image-power"
+_POWER = "power|file-power|image-power"
 _LOSS = ("*: lost-write", "*: lost-element", "*: lost-message")
 _TOTAL_LOSS = "recovery: total-loss"
 _DIVERGED = ("convergence: diverged-replicas",)
