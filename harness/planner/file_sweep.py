@@ -86,8 +86,8 @@ class FileSweep:
         now_s = self._clock()
         planner_s = self._planner_s + sum(now_s - it for it in self._began_s_by_seed.values())
         share = self._planner.hunt.weights.sweep_share
-        has_suspect = self._queue is not None and bool(self._queue.suspects)
-        return has_suspect or self._sweep_s < share * (self._sweep_s + planner_s)
+        is_urgent = self._queue is not None and self._queue.is_urgent
+        return is_urgent or self._sweep_s < share * (self._sweep_s + planner_s)
 
     def admit_result(self, result: TrialResult) -> bool:
         """Note that a run has ended, and return whether it counts. A screening never does."""

@@ -18,7 +18,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
 from splitbrain.sweep.image_plans import plan_screening, plan_trial
 
-FIRST_BATCH = 8
+FIRST_BATCH = 12
 """How many images the first screening has, before their cost is known."""
 SCREENING_S = 8.0
 """How long a later screening should take. Its suspects are known only when it ends."""
@@ -54,6 +54,11 @@ class ImageQueue:
     @property
     def is_finished(self) -> bool:
         return not self.suspects and (not self.waiting or self._screened_s > RECORDING_SHARE_S)
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether time that was already spent pays off only with the next run."""
+        return bool(self.suspects) or not self._batch
 
     def plan_next_run(self) -> Plan:
         if self.suspects:

@@ -129,10 +129,10 @@ def test_the_sweep_gets_its_share_and_screenings_are_no_runs(hunt):
 
 
 def test_a_later_hunt_goes_on_where_the_first_has_stopped(hunt, tmp_path):
-    first = hunt().run(5)
-    assert "12 crash images" in first.sweep.summarize_tested().untested
-    later = hunt().run(9)
-    assert sorted(first.screened + later.screened[:12]) == sorted(it.name for it in CRASHES)
+    first = hunt().run(3)
+    assert "8 crash images" in first.sweep.summarize_tested().untested
+    later = hunt().run(3)
+    assert sorted(first.screened + later.screened[:8]) == sorted(it.name for it in CRASHES)
     cells = [
         it for it in later.sweep.summarize_tested().situations if it.group is Group.CRASH_POINT
     ]
