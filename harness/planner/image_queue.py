@@ -16,7 +16,7 @@ from splitbrain.core.crash_states import Recovery
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
-from splitbrain.sweep.image_plans import plan_screening, plan_trial
+from splitbrain.sweep.image_plans import PATIENCE_S, plan_screening, plan_trial
 
 FIRST_BATCH = 12
 """How many images the first screening has, before their cost is known."""
@@ -34,6 +34,8 @@ class Suspicions:
 
     trials: Counter[str] = field(default_factory=Counter)
     confirmed: set[str] = field(default_factory=set)
+    patience_s: float = PATIENCE_S
+    """That of screenings. It grows with each suspect that passes its trial."""
 
 
 @dataclass(kw_only=True)
@@ -67,7 +69,7 @@ class ImageQueue:
         if self._screened_s:
             size = max(1, round(SCREENING_S * self._screened_count / self._screened_s))
         self._batch = [self.waiting.popleft() for _ in range(min(size, len(self.waiting)))]
-        return plan_screening(self.survey, self._batch)
+        return plan_screening(self.survey, self._batch, self.suspicions.patience_s)
 
     def add_screening(self, recoveries: Sequence[Recovery], took_s: float) -> None:
         """Take the outcomes of a screening. One that has ended early has fewer than images."""
@@ -87,6 +89,8 @@ class ImageQueue:
         self.suspicions.trials[signature] += 1
         if status is Status.INVALID:
             self.suspicions.confirmed.add(signature)
+        elif status is Status.VALID:
+            self.suspicions.patience_s += PATIENCE_S
         if status is not Status.UNKNOWN:
             self.note_judged(crash)
         self._drop_decided_suspects()

@@ -77,7 +77,7 @@ class Hunting:
             )
 
         monkeypatch.setattr(file_sweep, "survey_files", survey)
-        monkeypatch.setattr(image_queue, "plan_screening", lambda *given: plan_images(*given, 1))
+        monkeypatch.setattr(image_queue, "plan_screening", plan_images)
         monkeypatch.setattr(image_queue, "plan_trial", lambda it, one: plan_images(it, [one], None))
 
     def run(self, count):
