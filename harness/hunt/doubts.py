@@ -12,15 +12,17 @@ is forgotten. If neither has happened after three, the outage stays open, and th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from splitbrain.checkers.every_run.failover import FAILOVER_OUTAGE
 from splitbrain.core.findings import OUTAGES
 from splitbrain.core.rules import Rule
+from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.report.headline import count_text
+from splitbrain.sweep.image_plans import find_restore_step
 from splitbrain.verdicts.undecided import UndecidedOutage
 
 OUTAGES_SHOWN = 3
@@ -45,14 +47,14 @@ class _OpenOutage:
 
 @dataclass(slots=True)
 class OpenOutages:
-    """The outages that runs on real nodes could not count, by the seed of their plan."""
+    """The outages that runs on real nodes could not count, by `identify_run`."""
 
-    _by_seed: dict[int, _OpenOutage] = field(default_factory=dict)
+    _by_run: dict[Hashable, _OpenOutage] = field(default_factory=dict)
 
     def record_run(self, result: TrialResult) -> None:
         """Take note of a run, which may open an outage, or be the repetition for an open one."""
-        seed = result.plan.seed
-        if seed in self._by_seed:
+        run = identify_run(result.plan)
+        if run in self._by_run:
             self._record_repetition(result)
             return
         if result.undecided_outage is None:
@@ -60,12 +62,12 @@ class OpenOutages:
 
         records = () if result.run is None else result.run.rules
         withdrawn = frozenset(record.excused for record in records if record.excused)
-        where = str(result.path or f"seed {seed}")
-        self._by_seed[seed] = _OpenOutage(result.undecided_outage, where, withdrawn)
+        where = str(result.path or f"seed {result.plan.seed}")
+        self._by_run[run] = _OpenOutage(result.undecided_outage, where, withdrawn)
 
-    def take_due_repetition(self, seed: int) -> bool:
-        """Return whether the run of a seed should be repeated; True only once for each run."""
-        outage = self._by_seed.get(seed)
+    def take_due_repetition(self, run: Hashable) -> bool:
+        """Return whether a run should be repeated; True only once for each run."""
+        outage = self._by_run.get(run)
         if outage is None or not outage.is_repetition_due:
             return False
         outage.is_repetition_due = False
@@ -73,8 +75,8 @@ class OpenOutages:
 
     def _record_repetition(self, result: TrialResult) -> None:
         """Close an outage if this repetition decides it, or else see whether another is due."""
-        seed = result.plan.seed
-        outage = self._by_seed[seed]
+        run = identify_run(result.plan)
+        outage = self._by_run[run]
         outage.repetitions += 1
         undecided = result.undecided_outage
         if undecided is None:
@@ -87,7 +89,7 @@ class OpenOutages:
         # An outage that ended by itself is less suspicious, so one recovery is enough to forget it.
         needed_recoveries = 1 if outage.undecided.is_over else Rule.OPEN_OUTAGE["recoveries"]
         if is_counted or outage.recoveries >= needed_recoveries:
-            del self._by_seed[seed]
+            del self._by_run[run]
         else:
             outage.is_repetition_due = outage.repetitions < Rule.OPEN_OUTAGE["repetitions"]
 
@@ -98,7 +100,7 @@ class OpenOutages:
         its withdrawn anomalies is among them, since the hunt reports that anomaly anyway.
         """
         outages = [
-            outage for outage in self._by_seed.values() if outage.withdrawn.isdisjoint(reported)
+            outage for outage in self._by_run.values() if outage.withdrawn.isdisjoint(reported)
         ]
         for outage in outages[:OUTAGES_SHOWN]:
             why = "no time was left to repeat its run"
@@ -109,6 +111,12 @@ class OpenOutages:
 
         if len(outages) > OUTAGES_SHOWN:
             yield f"{len(outages) - OUTAGES_SHOWN} more outages are still open"
+
+
+def identify_run(plan: Plan) -> Hashable:
+    """Return what only a run and its repetitions have. The images of a recording share its seed."""
+    image = find_restore_step(plan)
+    return plan.seed if image is None else (plan.seed, image.crash, len(image.history))
 
 
 def has_uncounted_outage(result: TrialResult) -> bool:

@@ -54,7 +54,12 @@ from splitbrain.findings.failures import (
 )
 from splitbrain.findings.grouping import Finding, Findings, Occurrence
 from splitbrain.findings.incidents import Incident, split_into_incidents
-from splitbrain.hunt.doubts import OpenOutages, describe_lack_of_verdicts, has_uncounted_outage
+from splitbrain.hunt.doubts import (
+    OpenOutages,
+    describe_lack_of_verdicts,
+    has_uncounted_outage,
+    identify_run,
+)
 from splitbrain.hunt.experiments import Experiments
 from splitbrain.hunt.rechecks import recheck_earlier
 from splitbrain.hunt.run_errors import FAILED_RUNS_LIMIT, RunErrors
@@ -477,7 +482,7 @@ class Hunt(Search):
 
     def _repeat_if_due(self, result: TrialResult, runner: Runner) -> None:
         """Repeat a run that left an outage open, with no other run beside it."""
-        is_due = self._open_outages.take_due_repetition(result.plan.seed)
+        is_due = self._open_outages.take_due_repetition(identify_run(result.plan))
         if not is_due or self.unfit_service is not None:
             return
 

@@ -103,8 +103,7 @@ class FileSweep:
         self._sweep_s += took_s
         self._running = None
         counts = self._take_result(result, took_s)
-        # The hunt repeats a run with an open outage, and tells that run from others by its seed.
-        if result.undecided_outage or (self._queue is not None and self._queue.is_finished):
+        if self._queue is not None and self._queue.is_finished:
             self._queue = None
         self._knowledge.save()
         return counts
@@ -120,7 +119,7 @@ class FileSweep:
                 self._begin_queue(survey_files(result.path), result)
             return True
         if self._queue.suspects:
-            self._queue.add_trial(result.status)
+            self._queue.add_trial(result.status, is_repeated=result.undecided_outage is not None)
             return True
         self._queue.add_screening(result.recoveries, took_s)
         return False

@@ -81,12 +81,15 @@ class ImageQueue:
             else:
                 # A loss after a power cut may be known, and must not hide one after a kill.
                 cause = "power cut" if crash.crash in POWER_CUTS else "kill"
-                self.suspects.append((f"{cause}: {recovery.trouble.signature}", crash))
+                # The trial of a hang takes longest, and can wait.
+                add = self.suspects.append if recovery.trouble.is_hang else self.suspects.appendleft
+                add((f"{cause}: {recovery.trouble.signature}", crash))
         self._drop_decided_suspects()
 
-    def add_trial(self, status: Status) -> None:
+    def add_trial(self, status: Status, *, is_repeated: bool) -> None:
+        """Take the verdict of a trial. is_repeated: whether the hunt repeats it to get one."""
         signature, crash = self.suspects.popleft()
-        self.suspicions.trials[signature] += 1
+        self.suspicions.trials[signature] += MOST_TRIALS if is_repeated else 1
         if status is Status.INVALID:
             self.suspicions.confirmed.add(signature)
         elif status is Status.VALID:
