@@ -17,6 +17,7 @@ from splitbrain.core.scenario import Played
 from splitbrain.core.script import Call, Script, SourceLine
 from splitbrain.core.verdict import Failure, Status
 from splitbrain.coverage.summary import Group
+from splitbrain.hunt.doubts import OpenOutages
 from splitbrain.hunt.plans import make_base_plans
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.planner import file_sweep, image_queue
@@ -27,6 +28,7 @@ from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.store.sweep_file import Point
 from splitbrain.sweep.crash_images import Crash
 from splitbrain.sweep.image_plans import is_screening
+from splitbrain.verdicts.undecided import UndecidedOutage
 
 POINTS = [Point(kind="files", name=f"p{n}", text="rename log", source="n1") for n in range(10)]
 CRASHES = [
@@ -191,3 +193,15 @@ def test_a_table_with_the_crash_points_of_release_0_10_opens(hunt, tmp_path):
     file.write_text(json.dumps({"covered": [[point, 4]], "observed": observed, "writes": 99}))
     cells = hunt().sweep.summarize_tested().situations
     assert [(it.state, it.count) for it in cells if it.count] == [("at write log", 4)]
+
+
+def test_another_image_of_the_same_seed_does_not_close_an_open_outage():
+    survey = SimpleNamespace(plan=planned(node_count=1)[0])
+    first, other = (plan_images(survey, [crash], None) for crash in CRASHES[:2])
+    outages = OpenOutages()
+    late = UndecidedOutage("it was late", is_over=True)
+    outages.record_run(TrialResult(plan=first, status=Status.UNKNOWN, undecided_outage=late))
+    outages.record_run(TrialResult(plan=other, status=Status.VALID))
+    assert len([*outages.describe(())]) == 1
+    outages.record_run(TrialResult(plan=first, status=Status.VALID))
+    assert not [*outages.describe(())]
