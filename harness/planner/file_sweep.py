@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from msgspec import structs
@@ -40,6 +40,7 @@ from splitbrain.sweep.image_plans import find_restore_step
 
 LEAST_LEFT_S = 15.0
 """With less time left, a new recording would end too late for any image."""
+EARLY_REPLIES_FIRST = 6
 _LEFT_ADVICE = "hunt for longer; with the same --store it goes on from here"
 
 
@@ -146,7 +147,7 @@ class FileSweep:
         )
         self._queue = ImageQueue(
             survey=survey,
-            waiting=deque(waiting),
+            waiting=_put_likeliest_first(waiting),
             suspicions=self._suspicions,
             note_judged=partial(
                 self._note_judged, set_up, ALL if plan.node_count > 1 else ONLY_NODE
@@ -191,6 +192,13 @@ def _list_wanted_effects(planner: Planner) -> frozenset[str]:
 
 def _is_of_sweep(plan: Plan) -> bool:
     return plan.records_files or find_restore_step(plan) is not None
+
+
+def _put_likeliest_first(crashes: Sequence[CrashAtPoint]) -> deque[CrashAtPoint]:
+    """Begin with a few crashes after an early reply. A system that never syncs has only such."""
+    first = [crash for crash in crashes if crash.follows_early_reply][:EARLY_REPLIES_FIRST]
+    names = {crash.name for crash in first}
+    return deque([*first, *(crash for crash in crashes if crash.name not in names)])
 
 
 def _get_effect(crash: CrashAtPoint) -> str:

@@ -2,7 +2,7 @@
 
 A test makes thousands of calls, of which most are alike. A *point* is the first call of each sort
 on files of one pattern, at one node and in one *stage*: a line of the test, between two of its
-faults. A write that can be torn is a sort of its own.
+faults. A write that can be torn is a sort of its own, and so is a call after an early reply.
 
 Many crashes leave the same files. Those are tried once, with the history of the last moment at
 which that sort of crash would still leave them, since by then the most was acknowledged.
@@ -15,6 +15,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
@@ -25,6 +26,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, from_journal
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import Complete, Record
+from splitbrain.core.meanings import Meanings
 from splitbrain.core.run import Plan
 from splitbrain.core.script import read_history_resets
 from splitbrain.report.headline import count_text
@@ -32,6 +34,7 @@ from splitbrain.store.run_directory import RunDirectory, load_run
 from splitbrain.store.sweep_file import Point
 from splitbrain.sweep.crash_images import Crash, CrashImages, Image
 from splitbrain.sweep.crash_moments import Moment, list_moments
+from splitbrain.sweep.early_replies import EarlyReplies
 
 KIND = "files"
 END = "end"
@@ -59,6 +62,8 @@ class CrashAtPoint:
     images: tuple[Image, ...]
     """One for each record."""
     layout: Layout
+    follows_early_reply: bool = False
+    """Whether a write was acknowledged by then that no sync can have covered."""
 
     @property
     def name(self) -> str:
@@ -81,6 +86,16 @@ class FileSurvey:
     all_crashes: dict[str, CrashAtPoint] = field(default_factory=dict)
     """By name, also those that leave the same as another."""
     not_swept: list[str] = field(default_factory=list)
+
+    def follows_early_reply(self, moment: Moment) -> bool:
+        """Return whether a system that promises durability has replied before its sync."""
+        return self.recording.survives_power_cut and self._early_replies.is_unsynced_at(
+            moment.at_ns
+        )
+
+    @cached_property
+    def _early_replies(self) -> EarlyReplies:
+        return EarlyReplies(self.recording.records, self.journal, Meanings.of(self.evidence.facts))
 
     @property
     def history_begins_ns(self) -> int:
@@ -159,7 +174,8 @@ def _find_points(
         stage = bisect_left(changes_ns, moment.at_ns)
         can_tear = _make_images(survey, models, moment, Crash.TORN_WRITE) is not None
         call = moment.point and (moment.point.daemon, moment.point.call, moment.point.files)
-        alike.setdefault((line, moment.node, call, can_tear, stage), []).append(moment)
+        is_early = survey.follows_early_reply(moment)
+        alike.setdefault((line, moment.node, call, can_tear, is_early, stage), []).append(moment)
 
     numbers: Counter[str] = Counter()
     for (line, *_), group in alike.items():
@@ -232,6 +248,7 @@ def _find_crashes(
                 last_moment=last,
                 images=images,
                 layout=layout,
+                follows_early_reply=survey.follows_early_reply(last),
             )
             survey.all_crashes[found.name] = found
             if (case := (identity, bisect_left(replies_ns, last.at_ns))) not in tried:
