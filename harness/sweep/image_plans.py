@@ -118,6 +118,7 @@ def find_restore_step(plan: Plan) -> RestoreImage | None:
 
 
 def is_screening(plan: Plan) -> bool:
+    """Return whether a plan is one of `plan_screening`."""
     step = find_restore_step(plan)
     return step is not None and step.patience_s is not None
 
