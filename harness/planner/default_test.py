@@ -6,8 +6,8 @@ the history up to its point.
 
 The method: an ordinary run with a load of mostly writes, on new hosts so that it has the
 first start. Its scenarios are the other events of a system's life: each admin command, a follower
-that misses writes and catches up, and a restart. Each is a scenario of its own, so that a refused
-command leaves the others in.
+that misses writes and catches up, a failover, and a restart. Each is a scenario of its own, so that
+a refused command leaves the others in.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from splitbrain.planner.fault_kinds import (
     ALL,
     CRASH,
     FOLLOWER,
+    LEADER,
     ONLY_NODE,
     FaultKind,
     filter_by_role,
@@ -94,6 +95,7 @@ def plan_default_test(planner: Planner, seed: int) -> Plan:
     plan = replace(
         plan,
         records_files=True,
+        observes=True,  # a leader may have to be guessed
         data_dirs=knowledge.experience.observed.data_dirs,
         time_limit_s=plan.time_limit_s if "time_limit_s" in hunt.fixed else LOAD_S,
     )
@@ -101,6 +103,7 @@ def plan_default_test(planner: Planner, seed: int) -> Plan:
     kinds = list_fault_kinds(
         prepare_without_faults(replace(plan, nemeses=("kill?", *plan.nemeses))), times.failover_s
     )
+    kinds = [replace(kind, design=knowledge.leaders.decide_design(kind.role)) for kind in kinds]
     return _add_scenarios(plan, kinds, times)
 
 
@@ -151,6 +154,9 @@ def _write_restarts(
                 AwaitRejoin(away, times.failover_limit_s),
             ],
         )
+    if crash.can_chain:  # votes, and the decisions of a coordinator, are written only then
+        failover = _inject(crash, next(ids), crash.target(LEADER, rng), times)
+        yield "failover", [*failover, AwaitWrites(SOME_WRITES, times.failover_limit_s)]
     if {ALL, ONLY_NODE} & {*crash.victims}:
         restart = _inject(crash, next(ids), restrict_to_role(crash.role, "all"), times)
         yield "restart", restart if crash.has_spare_node else [LONGEST_WRITING, *restart]

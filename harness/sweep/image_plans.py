@@ -147,6 +147,7 @@ def _make_plan(survey: FileSurvey, restores: Iterable[RestoreImage]) -> Plan:
         plan,
         script=script,
         records_files=False,
+        observes=False,
         nemeses=(),
         scenarios=(),
         schedule=None,

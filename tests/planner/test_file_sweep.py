@@ -177,7 +177,8 @@ def test_recordings_vary_and_have_every_event_of_the_default_test(hunt):
         *((nodes, {}) for nodes in (1, 3)),
     ]
     events = [it.situation.removeprefix("default test: ") for it in plans[1].scenarios]
-    assert events == ["rewrite-log", "snapshot", "a follower catches up", "restart"]
+    assert events == ["rewrite-log", "snapshot", "a follower catches up", "failover", "restart"]
+    assert plans[1].observes, "or a system that reports no leader has no follower"
 
 
 def test_no_sweep_without_a_fault_at_file_operations(hunt):
