@@ -46,7 +46,7 @@ def test_the_finding_of_a_sweep_is_reported_repeated_and_accepted(tmp_path):
     (run,) = finding["stored"].values()
     code, output = call(tmp_path, f"run --replay {run}")
     assert (code, "unknown version" in " ".join(output.split())) == (INVALID, True)
-    code, output = call(tmp_path, f"{HUNT} --for 3m --fail-fast --known")
+    code, output = call(tmp_path, f"{HUNT} --for 3m --fail-fast --known --trust")
     assert [it["status"] for it in json.loads(output)["rechecked"]] == ["invalid"]
 
     assert call(tmp_path, f"accept {finding['name']} --reason harmless")[0] == VALID
