@@ -31,7 +31,7 @@ BROKEN = {
     "terminal-is-only-layout": [
         ("report/page/document.py", "import splitbrain.report.terminal.screen"),
     ],
-    "sweep-is-an-application": [("hunt/hunt.py", "import splitbrain.sweep.kind")],
+    "sweep-is-an-application": [("cli/hunt.py", "import splitbrain.sweep.kind")],
     "no-circles": [
         ("formats/field_names.py", "import splitbrain.formats.read"),
         ("core/rules.py", "if TYPE_CHECKING: import splitbrain.core.verdict"),
