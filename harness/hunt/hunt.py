@@ -531,7 +531,7 @@ class Hunt(Search):
         if finding.known_as is not None:
             return f"the finding {finding.known_as} explains it"
         if (image := find_restore_step(finding.example.plan)) is not None:
-            return f"its only fault is {image.crash}"
+            return f"it has one fault, which is only modelled: {image.crash}"
         if finding.is_harness_error and finding.example.path is not None:  # not simulated
             return "the harness itself failed"
         return None if self.shrinks else NO_SHRINK

@@ -42,6 +42,9 @@ def test_the_finding_of_a_sweep_is_reported_repeated_and_accepted(tmp_path):
     (finding,) = json.loads(output)["failures"]
     assert (code, finding["anomaly"]) == (INVALID, "no-recovery")
     assert "write of /var/lib/example/version" in finding["why_not_shrunk"]
+    assert "only modelled" in finding["why_not_shrunk"]
+    (claim,) = tmp_path.glob("store/claims/*/README.md")
+    assert "only modelled" in claim.read_text()
 
     (run,) = finding["stored"].values()
     code, output = call(tmp_path, f"run --replay {run}")
