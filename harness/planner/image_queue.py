@@ -18,7 +18,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
 from splitbrain.sweep.image_plans import PATIENCE_S, plan_screening, plan_trial
 
-FIRST_BATCH = 12
+FIRST_BATCH = 6
 """How many images the first screening has, before their cost is known."""
 SCREENING_S = 8.0
 """How long a later screening should take. Its suspects are known only when it ends."""
@@ -38,7 +38,7 @@ class Suspicions:
     """That of screenings. It grows with each suspect that passes its trial."""
 
 
-@dataclass(kw_only=True)
+@dataclass(kw_only=True, eq=False)
 class ImageQueue:
     """The images of one recording. Only one of its runs may be under way at a time."""
 

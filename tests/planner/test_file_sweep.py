@@ -89,7 +89,7 @@ class Hunting:
 
     def run(self, count):
         for seed in range(count):
-            result, took_s = self._perform(self.sweep.choose_plan(seed))
+            result, took_s = self.perform(self.sweep.choose_plan(seed))
             self.now_s += took_s
             self.sweep_s += took_s * bool(result.plan.script or result.plan.records_files)
             if self.sweep.admit_result(result):
@@ -97,7 +97,7 @@ class Hunting:
                 self.sweep.learn(result, 0)
         return self
 
-    def _perform(self, plan):
+    def perform(self, plan):
         result = TrialResult(
             plan=plan,
             status=Status.VALID,
@@ -138,9 +138,9 @@ def test_the_sweep_gets_its_share_and_screenings_are_no_runs(hunt):
 
 def test_a_later_hunt_goes_on_where_the_first_has_stopped(hunt, tmp_path):
     first = hunt().run(3)
-    assert "8 crash images" in first.sweep.summarize_tested().untested
-    later = hunt().run(3)
-    assert sorted(first.screened + later.screened[:8]) == sorted(it.name for it in CRASHES)
+    assert "14 crash images" in first.sweep.summarize_tested().untested
+    later = hunt().run(10)
+    assert sorted(first.screened + later.screened[:14]) == sorted(it.name for it in CRASHES)
     cells = [
         it for it in later.sweep.summarize_tested().situations if it.group is Group.CRASH_POINT
     ]
@@ -179,6 +179,37 @@ def test_recordings_vary_and_have_every_event_of_the_default_test(hunt):
     events = [it.situation.removeprefix("default test: ") for it in plans[1].scenarios]
     assert events == ["rewrite-log", "snapshot", "a follower catches up", "failover", "restart"]
     assert plans[1].observes, "or a system that reports no leader has no follower"
+
+
+def test_one_node_and_the_usual_nodes_are_recorded_side_by_side_but_no_more(hunt):
+    sweep = hunt(planned()).run(1).sweep
+    plans = [sweep.choose_plan(seed) for seed in range(1, 5)]
+    assert [plan.node_count for plan in plans if plan.records_files] == [1, 3]
+
+
+def test_two_recordings_alike_do_not_queue_the_same_images(hunt):
+    hunting = hunt().run(1)
+    plans = [hunting.sweep.choose_plan(seed) for seed in (1, 2)]
+    for plan in plans:
+        hunting.sweep.admit_result(hunting.perform(plan)[0])
+    assert len(hunting.recordings) == 2
+    assert "20 crash images" in hunting.sweep.summarize_tested().untested
+
+
+def test_the_first_screening_has_each_sort_of_crash_and_of_call(hunt, monkeypatch):
+    rare_call = Point(kind="files", name="rare", text="delete log", source="n1")
+    crashes = [
+        SimpleNamespace(
+            crash=crash, point=point, name=f"{crash}@{point.name}", follows_early_reply=False
+        )
+        for crash, point in (
+            *((Crash.KILL, point) for point in (*POINTS, rare_call)),
+            *((Crash.DATA_LOST, point) for point in POINTS),
+            (Crash.TORN_WRITE, POINTS[0]),
+        )
+    ]
+    monkeypatch.setitem(globals(), "CRASHES", crashes)
+    assert {"kill@rare", "torn-write@p0"} <= {*hunt().run(3).screened}
 
 
 def test_no_sweep_without_a_fault_at_file_operations(hunt):
