@@ -232,7 +232,8 @@ def _put_likeliest_first(crashes: Sequence[CrashAtPoint]) -> deque[CrashAtPoint]
     A few after an early reply come first; a system that never syncs has only such. Then the sorts
     of crash take turns, and each begins with calls that differ, since alike ones fail together.
     """
-    first = [crash for crash in crashes if crash.follows_early_reply][:EARLY_REPLIES_FIRST]
+    early = [crash for crash in crashes if crash.follows_early_reply]
+    first = sorted(early, key=lambda it: it.crash not in POWER_CUTS)[:EARLY_REPLIES_FIRST]
     names = {crash.name for crash in first}
     others = [crash for crash in crashes if crash.name not in names]
     by_call = _take_turns(others, lambda it: (it.crash, it.point.text))

@@ -2,7 +2,8 @@
 
 A test makes thousands of calls, of which most are alike. A *point* is the first call of each sort
 on files of one pattern, at one node and in one *stage*: a line of the test, between two of its
-faults. A write that can be torn is a sort of its own, and so is a call after an early reply.
+faults. A write that can be torn is a sort of its own. The first later call after an early reply is a
+further point. It takes no number, since it may be missing from the next recording.
 
 Many crashes leave the same files. Those are tried once, with the history of the last moment at
 which that sort of crash would still leave them, since by then the most was acknowledged.
@@ -174,8 +175,7 @@ def _find_points(
         stage = bisect_left(changes_ns, moment.at_ns)
         can_tear = _make_images(survey, models, moment, Crash.TORN_WRITE) is not None
         call = moment.point and (moment.point.daemon, moment.point.call, moment.point.files)
-        is_early = survey.follows_early_reply(moment)
-        alike.setdefault((line, moment.node, call, can_tear, is_early, stage), []).append(moment)
+        alike.setdefault((line, moment.node, call, can_tear, stage), []).append(moment)
 
     numbers: Counter[str] = Counter()
     for (line, *_), group in alike.items():
@@ -189,17 +189,13 @@ def _find_points(
             numbers[name] += 1
             name += f"/{numbers[name]}"
         source = first.node or survey.recording.records[0].node
-        survey.points.append(
-            Point(
-                kind=KIND,
-                name=name,
-                text=text,
-                source=source,
-                line=line if call else "",
-                count=len(group),
-            )
-        )
+        point = Point(kind=KIND, name=name, text=text, source=source, line=line if call else "")
+        early = next(filter(survey.follows_early_reply, group[1:]), None)
+        survey.points.append(structs.replace(point, count=len(group) - (early is not None)))
         survey.moments[name] = first
+        if early is not None:
+            survey.points.append(structs.replace(point, name=f"{name}-early"))
+            survey.moments[f"{name}-early"] = early
 
 
 def _make_images(

@@ -131,7 +131,7 @@ def test_the_sweep_gets_its_share_and_screenings_are_no_runs(hunt):
     done = hunt().run(24)
     assert done.sweep_s / done.now_s == pytest.approx(0.3, abs=0.05)
     assert sorted(done.screened[:20]) == sorted(crash.name for crash in CRASHES)
-    assert sorted(done.screened[:2]) == ["data-lost@p7", "kill@p7"]
+    assert done.screened[:2] == ["data-lost@p7", "kill@p7"]
     assert {result.status for result in done.counted} == {Status.VALID}
     assert done.planner.experience.snapshot_periods == [100]
 

@@ -34,6 +34,19 @@ def test_calls_that_are_alike_are_one_point_at_the_first_of_them():
     assert found.not_swept == ["3 file operations like an earlier one at the same line"]
 
 
+def test_a_call_after_an_early_reply_is_a_further_point_that_takes_no_number():
+    calls = record(write(3000), sync(3100), write(3200), sync(3400), write(3500), sync(3600))
+    found = survey(calls, requests=[(3150, 3300)])
+    assert count_calls(found) == {
+        "n1/write/log/1": 3,
+        "n1/sync/log/1": 2,
+        "n1/sync/log/1-early": 1,
+        "end": 1,
+    }
+    early = [(it.name, it.last_moment.at_ns) for it in found.crashes if it.follows_early_reply]
+    assert ("data-lost@n1/sync/log/1-early", 3400) in early
+
+
 def test_each_line_of_the_test_has_its_own_points():
     lines = [(3100, "t.py:1"), (3300, "t.py:2"), (3500, "t.py:3"), (3600, "t.py:1")]
     found = survey(record(*map(write, range(3000, 3700, 100))), lines=lines)

@@ -54,6 +54,10 @@ wait for the call then comes before it in the record, as it would with a slow di
 _FREE_DELAY_S = 1.0
 _DELAY_SHARE = 0.2
 """Beyond the free time, delays take only this part of the time. Some starts write 1,000 files."""
+_STALL_S = 0.03
+_STALL_EVERY_S = 0.3
+"""By the wall clock, so that the syncs of all nodes stall together. A reply that needs a majority
+can overtake the disks only then."""
 _NO_STATE = re.compile(r"/run/|/var/log/|/tmp/hsperfdata_|.*\.(pid|lock|sock)$")
 _FORBIDDEN = "calls that the tracer may not inspect"
 _ABSENCE = "calls while another fault was tracing the daemons"
@@ -218,16 +222,18 @@ class Recorder(tracing.Job):
         self.expect_absence()
 
     def _choose_delay_s(self, stop: Stop) -> float:
-        if self._calls.calls[stop.number][1] not in ("write", "sync"):
+        called = self._calls.calls[stop.number][1]
+        if called not in ("write", "sync"):
             return 0.0
+        stall_s = max(0.0, _STALL_S - time.time() % _STALL_EVERY_S) if called == "sync" else 0.0
         passed_s = (time.monotonic_ns() - self._began_ns) / 1e9
         if self._delayed_s > _FREE_DELAY_S + _DELAY_SHARE * passed_s:
-            return 0.0
+            return stall_s
         for _, sort, file in self._calls.changes(stop.thread, stop.number, [*stop.arguments]):
             *_, earlier = self._points.count(stop.daemon, sort, file, 0)
             if earlier < _FIRST_CALLS:
-                return _FIRST_DELAY_S
-            return _SYNC_DELAY_S if sort == "sync" else 0.0
+                return max(stall_s, _FIRST_DELAY_S)
+            return max(stall_s, _SYNC_DELAY_S) if sort == "sync" else 0.0
         return 0.0
 
     def _handle(self, stop: Stop) -> None:
