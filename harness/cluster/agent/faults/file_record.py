@@ -19,6 +19,7 @@ import contextlib
 import json
 import math
 import os
+import random
 import re
 import time
 from collections import deque
@@ -55,9 +56,10 @@ _FREE_DELAY_S = 1.0
 _DELAY_SHARE = 0.2
 """Beyond the free time, delays take only this part of the time. Some starts write 1,000 files."""
 _STALL_S = 0.03
-_STALL_EVERY_S = 0.3
-"""By the wall clock, so that the syncs of all nodes stall together. A reply that needs a majority
-can overtake the disks only then."""
+_STALL_EVERY_S = 0.2
+_STALL_CHANCE = 2 / 3
+"""Syncs also stall at fixed times of the wall clock, on each node by chance. A reply can overtake
+the disks of a majority only if they stall together, while that of the leader does not."""
 _NO_STATE = re.compile(r"/run/|/var/log/|/tmp/hsperfdata_|.*\.(pid|lock|sock)$")
 _FORBIDDEN = "calls that the tracer may not inspect"
 _ABSENCE = "calls while another fault was tracing the daemons"
@@ -142,6 +144,7 @@ class Recorder(tracing.Job):
         self._delayed: list[tuple[float, Stop]] = []
         """Calls that have not begun, each with the time at which it may."""
         self._delayed_s = 0.0
+        self._stall_period = self._stall_s = 0.0
 
         self._initial: list[dict[str, Any]] = []
         self._operations: list[dict[str, Any]] = []
@@ -225,7 +228,7 @@ class Recorder(tracing.Job):
         called = self._calls.calls[stop.number][1]
         if called not in ("write", "sync"):
             return 0.0
-        stall_s = max(0.0, _STALL_S - time.time() % _STALL_EVERY_S) if called == "sync" else 0.0
+        stall_s = self._choose_stall_s() if called == "sync" else 0.0
         passed_s = (time.monotonic_ns() - self._began_ns) / 1e9
         if self._delayed_s > _FREE_DELAY_S + _DELAY_SHARE * passed_s:
             return stall_s
@@ -235,6 +238,14 @@ class Recorder(tracing.Job):
                 return max(stall_s, _FIRST_DELAY_S)
             return max(stall_s, _SYNC_DELAY_S) if sort == "sync" else 0.0
         return 0.0
+
+    def _choose_stall_s(self) -> float:
+        """Return for how much longer this node's syncs stall."""
+        period, passed_s = divmod(time.time(), _STALL_EVERY_S)
+        if period != self._stall_period:
+            self._stall_period = period
+            self._stall_s = _STALL_S if random.SystemRandom().random() < _STALL_CHANCE else 0.0
+        return max(0.0, self._stall_s - passed_s)
 
     def _handle(self, stop: Stop) -> None:
         """Handle a stop before a call, or after one that is pending."""
