@@ -32,7 +32,8 @@ def call(folder, words):
     return done.returncode, done.stdout
 
 
-def test_the_finding_of_a_sweep_is_reported_repeated_and_accepted(tmp_path):
+@pytest.fixture
+def finding(tmp_path):
     system = (TEMPLATES / "system.py").read_text().replace("data_dirs=DATA_DIRS, ", "")
     (tmp_path / "example.py").write_text(system)
     server = (TEMPLATES / "system_server.py").read_text().replace("saved_s + 1", "saved_s")
@@ -41,6 +42,10 @@ def test_the_finding_of_a_sweep_is_reported_repeated_and_accepted(tmp_path):
     code, output = call(tmp_path, f"{HUNT} --for 3m --fail-fast")
     (finding,) = json.loads(output)["failures"]
     assert (code, finding["anomaly"]) == (INVALID, "no-recovery")
+    return finding
+
+
+def test_the_finding_of_a_sweep_is_labelled_and_replayed(tmp_path, finding):
     assert "write of /var/lib/example/version" in finding["why_not_shrunk"]
     assert "only modelled" in finding["why_not_shrunk"]
     (claim,) = tmp_path.glob("store/claims/*/README.md")
@@ -49,6 +54,9 @@ def test_the_finding_of_a_sweep_is_reported_repeated_and_accepted(tmp_path):
     (run,) = finding["stored"].values()
     code, output = call(tmp_path, f"run --replay {run}")
     assert (code, "unknown version" in " ".join(output.split())) == (INVALID, True)
+
+
+def test_it_is_checked_again_and_accepted(tmp_path, finding):
     code, output = call(tmp_path, f"{HUNT} --for 3m --fail-fast --known --trust")
     assert [it["status"] for it in json.loads(output)["rechecked"]] == ["invalid"]
 
