@@ -48,6 +48,9 @@ NOTHING_THERE = "404"
 # JetStream's error codes for "no message found" and "stream not found".
 NO_MESSAGE = 10037
 NO_STREAM = 10059
+LOST_RACE = (10071, 10164)
+"""The codes for a message whose subject has another last message, or is about to get one."""
+CAS_TRIES = 5
 
 
 async def connect(address: str) -> Connection:
@@ -106,7 +109,17 @@ class Registers(JetStreamClient):
         return Ok(version=stored.seq)
 
     async def cas(self, js: JetStreamContext, key: Value, argument: Value) -> Reply:
+        """Read again after a lost race, which is no sign of an outage, and so should not fail."""
         old, new = cast("list[Value]", argument)
+        for _ in range(CAS_TRIES - 1):
+            try:
+                return await self._try_swap(js, key, old, new)
+            except APIError as error:
+                if error.err_code not in LOST_RACE:
+                    raise
+        return await self._try_swap(js, key, old, new)
+
+    async def _try_swap(self, js: JetStreamContext, key: Value, old: Value, new: Value) -> Reply:
         value, sequence_number = await _read_register(js, key)
         if not same(value, old):
             return Ok(applied=False)

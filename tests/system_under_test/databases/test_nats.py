@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from nats.js.errors import APIError
 
 from splitbrain.core.client import Ok
 from splitbrain.core.host import Topology
@@ -30,6 +31,22 @@ def report(monkeypatch, json_server):
 def test_a_server_is_restarted_after_disk_errors_even_if_it_reports_none(report):
     report.update(status="ok")
     assert Nats().to_restart(ONE, "n1") == ("nats",)
+
+
+def swap_1_for_3(values, answers):
+    """values: what each read finds. answers: how each publication ends."""
+    messages = [Mock(data=b"%d" % value, seq=value) for value in values]
+    js = Mock(get_last_msg=AsyncMock(side_effect=messages), publish=AsyncMock(side_effect=answers))
+    return asyncio.run(client.Registers({}, {}).cas(js, "k", [1, 3]))
+
+
+def test_a_compare_and_set_that_loses_a_race_reads_again():
+    lost, pending, other = (APIError(err_code=code) for code in (10071, 10164, 10077))
+    assert swap_1_for_3([1, 2], [lost]) == Ok(applied=False)
+    assert swap_1_for_3([1, 1], [pending, Mock(seq=2)]) == Ok(version=2)
+    for answers in ([other, Mock(seq=2)], [pending] * 10):
+        with pytest.raises(APIError):
+            swap_1_for_3([1] * 10, answers)
 
 
 def test_no_replica_is_dropped_while_another_one_catches_up():
