@@ -262,6 +262,8 @@ class Sweeper:
 
     def _find_problem(self) -> str | None:
         """Return why the sweep must not pass, even if it has no finding."""
+        if not self._points and self._not_swept:
+            return "the test has no point to sweep; see what was not swept"
         if not self._points:
             return (
                 "the test has no point to sweep: nobody talks to a node, or changes its data files"

@@ -102,6 +102,13 @@ def test_a_failure_is_repeated_at_once_and_only_its_first_try_keeps_files(sweep,
     assert not (tmp_path / "recordings").exists()
 
 
+def test_a_sweep_that_could_not_look_does_not_say_that_nothing_happens(sweep):
+    kind = Kind({})
+    assert "nobody talks" in sweep(kind).problem
+    kind.survey = lambda _: Survey([], [], ["no daemon declares `data_dirs`"])
+    assert sweep(kind).problem == "the test has no point to sweep; see what was not swept"
+
+
 @pytest.mark.parametrize(
     ("results", "selector", "problem"),
     [
