@@ -15,6 +15,8 @@ import coverage
 import pytest
 from mutant_runs import OPTIONS, in_child
 
+_HOOKS = ("sys.setprofile(", "sys.addaudithook(")
+
 
 @dataclass(frozen=True)
 class CoveringTests:
@@ -38,17 +40,21 @@ class CoveringTests:
         """Return the tests that run the statement at a line, each with its processor time.
 
         A line outside all functions, such as a constant, concerns every test that uses its file.
+        So does one that no test seems to run in a file with hooks, which Python does not trace.
         """
+        source = path.read_text()
         statements = [
             node
-            for node in ast.walk(ast.parse(path.read_text()))
+            for node in ast.walk(ast.parse(source))
             if isinstance(node, ast.stmt) and node.lineno <= line <= node.end_lineno
         ]
         lines = self.by_line[str(path)]
         if any(isinstance(node, ast.FunctionDef) for node in statements):
             innermost = statements[-1]
             within = range(innermost.lineno, innermost.end_lineno + 1)
-            lines = {number: names for number, names in lines.items() if int(number) in within}
+            traced = {number: names for number, names in lines.items() if int(number) in within}
+            if traced or not any(hook in source for hook in _HOOKS):
+                lines = traced
         return {name: self.cost_s[name] for names in lines.values() for name in names if name}
 
 

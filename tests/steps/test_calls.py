@@ -255,3 +255,19 @@ def test_async_with_is_refused_for_what_has_no_end(cluster):
     for value in (cluster.aio.sleep(1), cluster.aio.client()):
         with pytest.raises(UsageError, match="`async with` does not apply"):
             asyncio.run(enter(value))
+
+
+@pytest.mark.parametrize(
+    ("name", "params", "warns"),
+    [
+        ("partition", {}, True),
+        ("partition", {"peers": ["n1"]}, True),
+        ("partition", {"shape": "halves"}, False),
+        ("partition", {"grudge": {"n1": ["n2"]}}, False),
+        ("packets", {"shape": "one"}, True),
+        ("reset", {"shape": "one"}, True),
+    ],
+)
+def test_only_a_partition_with_a_shape_needs_no_nodes(cluster, run, name, params, warns):
+    cluster.inject(name, **params)
+    assert run.warn.called is warns

@@ -291,11 +291,12 @@ def test_a_screening_asks_the_checkers_and_a_trial_leaves_that_to_the_end(make_r
 
     screening = make_run()
     screening.find_anomaly.return_value = LOSS
-    trouble = screening.try_image().trouble
+    trouble = screening.try_image(history=(WRITE,)).trouble
     assert (trouble.symptom, trouble.signature) == ("lost-write", "wrong data")
     assert not trouble.is_outage
     evidence = screening.find_anomaly.call_args.args[0]
     assert [phase.name for _, phase in evidence.phases] == ["main", "final"]
+    assert evidence.phase_start_ns("main") == 99 * 10**9  # with the history, before the crash
     assert (evidence.logs, evidence.settled) == (("a log",), True)
 
 

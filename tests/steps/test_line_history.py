@@ -55,3 +55,14 @@ def test_after_too_many_lines_no_time_has_one(monkeypatch):
     assert sys.getprofile() is None
     assert history.find(first_ns, first_ns).code == "first_ns = time.monotonic_ns()"
     assert history.find(second_ns, second_ns) is None
+
+
+def test_a_loop_comes_back_to_its_lines_and_notes_each_once_a_round():
+    history = LineHistory()
+    for _ in range(2):
+        first_ns = max(time.monotonic_ns(), time.monotonic_ns())
+        second_ns = time.monotonic_ns()
+    history.stop()
+    assert history.find(first_ns, first_ns).number + 1 == history.find(second_ns, second_ns).number
+    lines = [line for _, line in history.list_lines()]
+    assert lines[1:3] == lines[3:5] != lines[2:4]

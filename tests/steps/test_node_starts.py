@@ -141,6 +141,7 @@ def test_an_exit_is_reported_without_waiting_for_the_nodes_that_need_it():
 def test_a_started_daemon_is_watched_for_a_moment_unless_it_is_idle(is_idle, watched_s):
     run = Run("n1")
     run.daemons.is_idle = is_idle
+    run.clock.at_s = 0.05
     run.start("n1")
     assert run.setup.slowest_start_s == pytest.approx(START_S + watched_s, abs=0.1)
 
