@@ -24,6 +24,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from splitbrain import catalog
+from splitbrain.core.crash_states import CrashStep
 from splitbrain.core.effects import Effect
 from splitbrain.core.facets import KEPT_DOWN
 from splitbrain.core.fault import After, Fault, Same, Schedule, When, parse_fault_reference
@@ -192,7 +193,9 @@ class Excerpts(ABC):
 def without_faults(plan: Plan) -> Plan:
     """Return the plan with the same load and no fault."""
     if plan.script is not None:
-        return replace(plan, nemeses=(), script=_keep_faults(plan.script, frozenset()))
+        script = _keep_faults(plan.script, frozenset())
+        calls = tuple(call for call in script.calls if not isinstance(call.step, CrashStep))
+        return replace(plan, nemeses=(), script=structs.replace(script, calls=calls))
     return replace(plan, nemeses=(), scenarios=(), schedule=Schedule(), resolved=None)
 
 
