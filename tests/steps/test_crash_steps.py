@@ -55,6 +55,7 @@ class Run:
         self.daemons.ask_about_files = Mock()
         self.state = Mock(
             cluster=cluster,
+            plan=SimpleNamespace(data_dirs={}),
             system=system or System(),
             wait=clock.advance,
             recovery_bound_s=lambda: BOUND_S,

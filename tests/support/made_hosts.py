@@ -149,6 +149,7 @@ def make_cluster(count, clock):
     nodes = [f"n{number}" for number in range(1, count + 1)]
     return SimpleNamespace(
         name="made",
+        outlives_run=False,
         topology=Topology(addresses=dict.fromkeys(nodes, "127.0.0.1"), pace=clock.pace),
         daemons=Daemons(nodes, clock),
         cluster_kind=SimpleNamespace(is_simulated=False),
