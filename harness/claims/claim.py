@@ -21,7 +21,6 @@ from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import is_attached
 from splitbrain.shrinking.attempt_outcome import attempt_of
-from splitbrain.sweep.image_plans import find_restore_step
 from splitbrain.util.passwords import passwords_in
 
 _CONNECTION_OPTIONS = ("port", "user", "database", "tls", "emulated")
@@ -63,7 +62,7 @@ class Claim:
     @property
     def missing(self) -> Iterator[str]:
         """Yield what the evidence does not show."""
-        if find_restore_step(self.plan) is not None:
+        if self.plan.crash_image is not None:
             yield "The crash is only modelled: no real fault has left these files."
         if self.needs is None:
             yield "No experiment has shown how often it occurs, or which faults it needs."

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 import msgspec
 
 from splitbrain.core.builds import Build
+from splitbrain.core.crash_states import RestoreImage
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import ResolvedFault, Schedule
@@ -158,6 +159,12 @@ class Plan:
     @property
     def is_recording_files(self) -> bool:
         return self.records_files or (self.script is not None and self.script.records_files)
+
+    @property
+    def crash_image(self) -> RestoreImage | None:
+        """The first image that the run restores; None unless it belongs to a sweep of files."""
+        steps = (call.step for call in self.script.calls) if self.script else ()
+        return next((step for step in steps if isinstance(step, RestoreImage)), None)
 
     @property
     def plays_scenarios(self) -> bool:

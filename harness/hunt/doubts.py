@@ -22,7 +22,6 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
 from splitbrain.report.headline import count_text
-from splitbrain.sweep.image_plans import find_restore_step
 from splitbrain.verdicts.undecided import UndecidedOutage
 
 OUTAGES_SHOWN = 3
@@ -115,7 +114,7 @@ class OpenOutages:
 
 def identify_run(plan: Plan) -> Hashable:
     """Return what only a run and its repetitions have. The images of a recording share its seed."""
-    image = find_restore_step(plan)
+    image = plan.crash_image
     return plan.seed if image is None else (plan.seed, image.crash, len(image.history))
 
 

@@ -84,7 +84,6 @@ from splitbrain.store.summary_file import (
     Rechecked,
     lcov_of,
 )
-from splitbrain.sweep.image_plans import find_restore_step
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.check import show_path
 
@@ -530,7 +529,7 @@ class Hunt(Search):
             return "interrupted"
         if finding.known_as is not None:
             return f"the finding {finding.known_as} explains it"
-        if (image := find_restore_step(finding.example.plan)) is not None:
+        if (image := finding.example.plan.crash_image) is not None:
             return f"it has one fault, which is only modelled: {image.crash}"
         if finding.is_harness_error and finding.example.path is not None:  # not simulated
             return "the harness itself failed"

@@ -69,7 +69,7 @@ from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.places_files import read_coverage
 from splitbrain.store.run_directory import COVERAGE
-from splitbrain.sweep.image_plans import find_restore_step, is_screening, read_recoveries
+from splitbrain.sweep.image_plans import is_screening, read_recoveries
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.case import Case
 from splitbrain.verdicts.judge import judge_run
@@ -269,7 +269,7 @@ def _execute_on_kept_hosts(
 
 def _may_share_daemons(plan: Plan) -> bool:
     """Return False for the runs of a sweep, which need the first start."""
-    return not plan.records_files and find_restore_step(plan) is None
+    return not plan.records_files and plan.crash_image is None
 
 
 def _execute(

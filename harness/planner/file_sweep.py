@@ -38,7 +38,6 @@ from splitbrain.planner.planner import Planner
 from splitbrain.planner.situations import Situation, State
 from splitbrain.report.headline import count_text
 from splitbrain.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey, survey_files
-from splitbrain.sweep.image_plans import find_restore_step
 
 LEAST_LEFT_S = 15.0
 """With less time left, a new recording would end too late for any image."""
@@ -223,7 +222,7 @@ def _describe_set_up(plan: Plan) -> str:
 
 
 def _is_of_sweep(plan: Plan) -> bool:
-    return plan.records_files or find_restore_step(plan) is not None
+    return plan.records_files or plan.crash_image is not None
 
 
 def _put_likeliest_first(crashes: Sequence[CrashAtPoint]) -> deque[CrashAtPoint]:

@@ -111,15 +111,9 @@ def plan_trial(survey: FileSurvey, crash: CrashAtPoint) -> Plan:
     return _make_plan(survey, [make_restore_step(survey, crash)])
 
 
-def find_restore_step(plan: Plan) -> RestoreImage | None:
-    """Return the first image of a screening or a trial; None for any other plan."""
-    steps = (call.step for call in plan.script.calls) if plan.script else ()
-    return next((step for step in steps if isinstance(step, RestoreImage)), None)
-
-
 def is_screening(plan: Plan) -> bool:
     """Return whether a plan is one of `plan_screening`."""
-    step = find_restore_step(plan)
+    step = plan.crash_image
     return step is not None and step.patience_s is not None
 
 
