@@ -2,8 +2,8 @@
 
 A test makes thousands of calls, of which most are alike. A *point* is the first call of each sort
 on files of one pattern, at one node and in one *stage*: a line of the test, between two of its
-faults. A write that can be torn is a sort of its own. The first later call after an early reply is a
-further point. It takes no number, since it may be missing from the next recording.
+faults. A write that can be torn is a sort of its own. The first later call after an early reply is
+a further point. It takes no number, since it may be missing from the next recording.
 
 Many crashes leave the same files. Those are tried once, with the history of the last moment at
 which that sort of crash would still leave them, since by then the most was acknowledged.

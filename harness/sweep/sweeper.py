@@ -262,12 +262,11 @@ class Sweeper:
 
     def _find_problem(self) -> str | None:
         """Return why the sweep must not pass, even if it has no finding."""
-        if not self._points and self._not_swept:
-            return "the test has no point to sweep; see what was not swept"
         if not self._points:
-            return (
-                "the test has no point to sweep: nobody talks to a node, or changes its data files"
-            )
+            why = ": nobody talks to a node, or changes its data files"
+            if self._not_swept:
+                why = "; see what was not swept"
+            return f"the test has no point to sweep{why}"
         if not self._trials:
             return "no trial matches the selection; the page lists the test's points"
         for trial in self._trials:
