@@ -14,7 +14,6 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Verdict, figures
 from splitbrain.service.checklist import Checklist
-from splitbrain.service.comparison import Comparer
 from splitbrain.service.kinds import LEAST_SAMPLE, MIN_FAILURES_IN_A_ROW
 
 _OLD_CLIENTS = (
@@ -64,7 +63,7 @@ def judge_recorded_calls(checklist: Checklist) -> Iterator[Verdict]:
 
 def add_old_clients(verdict: Verdict, checklist: Checklist) -> Verdict:
     """Return a verdict that says so, if only new clients were served."""
-    if not Comparer(checklist.circumstances).do_only_new_clients_succeed():
+    if not checklist.comparer.do_only_new_clients_succeed():
         return verdict
     if not verdict.anomalies:
         return Rule.UNPROVED_OUTAGE.apply(verdict, _OLD_CLIENTS)

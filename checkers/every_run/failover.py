@@ -9,7 +9,7 @@ For example, n1 is dead from 5 s to 20 s, and the recovery bound is 10 s. Its do
 failures of their clients, with no answer between them, is an *outage*. If it goes on after 15 s at
 both nodes, the system has not failed over. Both must fail, since perhaps only one of them serves.
 
-Other modules measure, and this one judges. `TrafficReader` finds the takeover. `OutageFinder` finds
+Other modules measure, and this one judges. `TrafficReader` finds the takeover. `find_outages` finds
 the outages of all operations and of each *kind* (such as `read`), and `KeyJudge` those of keys. An
 outage that does not end in time is a *problem*, and has one of three results:
 
@@ -34,8 +34,12 @@ from functools import cached_property
 
 from splitbrain.checkers.every_run.failover_doubts import find_unexplained_failures
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
-from splitbrain.checkers.every_run.failover_outages import OutageFinder
-from splitbrain.checkers.every_run.failover_traffic import Traffic, TrafficReader, mask_clients
+from splitbrain.checkers.every_run.failover_outages import (
+    find_ends_of_initial_failures_ns,
+    find_outages,
+    to_period,
+)
+from splitbrain.checkers.every_run.failover_traffic import Traffic, TrafficReader
 from splitbrain.checkers.every_run.refusals import (
     choose_examples,
     count_prompt_refusals,
@@ -184,8 +188,7 @@ class _Judge:
         self._least_outage_ns = min(suspicious_s * NS, service.bound_ns)
         """A shorter outage is a usual failover, and is not reported."""
         self._traffic_reader = TrafficReader(service)
-        self._outage_finder = OutageFinder(service)
-        self._key_judge = KeyJudge(service, self._outage_finder)
+        self._key_judge = KeyJudge(service)
 
     def examine(self, absence: Absence) -> tuple[float | None, Sequence[_Problem]]:
         """Return how many seconds the failover took in an absence, and the problems found in it.
@@ -203,7 +206,7 @@ class _Judge:
 
         finished_ns = max(
             traffic.takeover_ns,
-            *self._outage_finder.find_ends_of_initial_failures_ns(absence, traffic.rows),
+            *find_ends_of_initial_failures_ns(self._service, absence, traffic.rows),
             keys.find_last_failure_ns(self._service.bound_ns),
         )
         return round((finished_ns - absence.from_ns) / NS, 3), problems
@@ -233,8 +236,8 @@ class _Judge:
         """Yield the outages that are too long for a usual failover."""
         outages: list[Outage] = []
         for kind in (None, *self._service.kind_masks):  # None stands for all operations together
-            outages += self._outage_finder.find_outages(
-                kind, absence, in_absence, least_ns=self._least_outage_ns
+            outages += find_outages(
+                self._service, kind, absence, in_absence, least_ns=self._least_outage_ns
             )
         outages += self._key_judge.find_outages(absence, keys, self._least_outage_ns)
 
@@ -254,7 +257,7 @@ class _Judge:
         if self._may_have_lost_node:
             return
         for outage in find_unexplained_failures(
-            self._service, self._outage_finder, absence, in_absence, self._least_outage_ns
+            self._service, absence, in_absence, self._least_outage_ns
         ):
             yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _UNEXPLAINED))
 
@@ -275,11 +278,12 @@ class _Judge:
 
         # These writes succeeded, but not at the rest. Present them as an outage of the rest, so
         # that they are reported like the other problems.
-        outage = self._outage_finder.build_outage(
+        outage = service.build_outage(
             "write",
-            absence,
+            None,
             writes,
-            from_ns=from_ns,
+            to_period(absence),
+            from_ns,
             served_again_ns=traffic.takeover_ns,
             chance=0.0,
         )
@@ -300,7 +304,7 @@ class _Judge:
         if len(late) < MIN_ATTEMPTS:
             return "the other nodes may still have been recovering from an earlier fault"
         if not all(
-            mask_clients(service, [node], late).any() for node in self._list_nodes_to_ask(absence)
+            service.select_clients([node])[late].any() for node in self._list_nodes_to_ask(absence)
         ):
             return "not every other node was asked after the recovery bound: raise --concurrency"
 

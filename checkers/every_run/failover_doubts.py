@@ -28,7 +28,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.every_run.failover_outages import OutageFinder
+from splitbrain.checkers.every_run.failover_outages import to_period
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
@@ -46,7 +46,6 @@ _CERTAIN = 10**6
 
 def find_unexplained_failures(
     service: Service,
-    finder: OutageFinder,
     absence: Absence,
     in_absence: Integers,
     election_ns: float,
@@ -64,7 +63,7 @@ def find_unexplained_failures(
     if not (absence.is_tolerance_declared and client_masks and absence.until_ns > late_ns):
         return
 
-    is_late = np.logical_or.reduce(client_masks) & (service.started_ns >= late_ns)
+    is_late = service.select_clients(absence.rest) & (service.started_ns >= late_ns)
     late_rows = _filter_rows(in_absence, is_late)
     has_failed = _mark_failures(service, in_absence)
     if has_failed[late_rows].sum() < MIN_ATTEMPTS:
@@ -94,12 +93,12 @@ def find_unexplained_failures(
             baseline = Tally(round(usual_rate * _CERTAIN), _CERTAIN)
             chance = estimate_chance(Tally(len(suspect_rows), len(attempt_rows)), baseline)
             if chance <= UNUSUAL_CHANCE:
-                yield finder.build_outage(
+                yield service.build_outage(
                     kind,
-                    absence,
+                    None,
                     suspect_rows,
+                    to_period(absence),
                     from_ns=int(service.started_ns[suspect_rows[0]]),
-                    served_again_ns=None,
                     chance=chance,
                     keys=_list_distinct_keys(service, suspect_rows) or None,
                 )

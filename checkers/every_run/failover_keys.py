@@ -30,7 +30,7 @@ from functools import cached_property
 
 import numpy as np
 
-from splitbrain.checkers.every_run.failover_outages import OutageFinder
+from splitbrain.checkers.every_run.failover_outages import to_period
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import INFO_CODE
@@ -55,9 +55,8 @@ class KeyJudge:
     outages, and `find_doubt` decides whether such an outage is proof.
     """
 
-    def __init__(self, service: Service, finder: OutageFinder) -> None:
+    def __init__(self, service: Service) -> None:
         self._service = service
-        self._finder = finder
 
     def track_streaks(self, rows: Integers, nodes: Collection[str]) -> KeyFailover:
         """Replay operations into a `KeyFailover`, which tracks the streak of each key.
@@ -96,12 +95,8 @@ class KeyJudge:
             return False
 
         later = rows[service.started_ns[rows] >= service.ended_ns[successes].min()]
-        failures = later[service.shows_outage[later]]
-        count = sum(
-            int(service.node_masks[node][failures].sum())
-            for node in service.node_masks.keys() & nodes
-        )
-        return count >= LEAST_STREAK
+        is_failure = service.shows_outage & service.select_clients(nodes)
+        return int(is_failure[later].sum()) >= LEAST_STREAK
 
     @cached_property
     def _is_failure(self) -> Booleans:
@@ -153,10 +148,11 @@ class KeyJudge:
     ) -> Outage:
         rows = np.unique([failure.row for streak in streaks for failure in streak.failures])
         kinds = {kind for streak in streaks for kind in streak.kinds}
-        return self._finder.build_outage(
+        return self._service.build_outage(
             kinds.pop() if len(kinds) == 1 else None,
-            absence,
+            None,
             rows,
+            to_period(absence),
             from_ns=int(self._service.started_ns[rows[0]]),
             served_again_ns=streaks[0].served_again_ns,
             chance=min(map(tracker.estimate_chance, streaks)),

@@ -79,7 +79,7 @@ class TrafficReader:
         is_within = (service.started_ns >= absence.from_ns) & (service.ended_ns <= absence.until_ns)
         rows = np.flatnonzero(is_within & service.has_ended)
         reached_rest = self._were_served_by(absence.rest, rows)
-        in_absence: Integers = rows[reached_rest | ~mask_clients(service, absence.isolated, rows)]
+        in_absence: Integers = rows[reached_rest | ~service.select_clients(absence.isolated)[rows]]
         return in_absence
 
     def _were_served_by(self, nodes: Collection[str], rows: Integers) -> Booleans:
@@ -125,11 +125,3 @@ class TrafficReader:
             service.history, lambda function: not function.only_reads
         )
         return writes if writes.any() else service.is_ok
-
-
-def mask_clients(service: Service, nodes: Collection[str], rows: Integers) -> Booleans:
-    """Return which rows were sent by the clients of these nodes, whichever node answered."""
-    is_client = np.zeros(len(rows), np.bool_)
-    for node in service.node_masks.keys() & nodes:
-        is_client |= service.node_masks[node][rows]
-    return is_client

@@ -127,9 +127,10 @@ def report_times_and_omissions(service: Service) -> Iterator[Verdict]:
 def _measure_recovery_of_kinds(service: Service) -> Iterator[Verdict]:
     """Yield `figures`, a verdict with only statistics, for each kind whose outage ended."""
     for kind in service.kind_masks:
-        for outage in service.find_outages(kind=kind):
-            began_at_healing = outage.from_ns == service.healed_ns
-            if began_at_healing and outage.is_significant and outage.served_again_ns is not None:
+        for outage in service.find_outages(kind, None, service.quiet_periods[-1:]):
+            if outage.from_ns > service.healed_ns:
+                break
+            if outage.is_significant and outage.served_again_ns is not None:
                 yield figures(recovery_s=round((outage.served_again_ns - outage.from_ns) / NS, 3))
 
 

@@ -1,24 +1,25 @@
 """The statistical test of recovery: how likely so many failures are to be a coincidence.
 
-Healthy systems fail too, for example when transactions conflict. So failures are compared with a
-*baseline*: the answers and failures that came before them. Laplace's rule of succession says that
+Healthy systems fail too, for example when transactions conflict. So a *sample* is compared with a
+*baseline*: the answers and failures that came before it. Laplace's rule of succession says that
 after f failures in n attempts, the next attempt fails with the probability (f + 1) / (n + 2).
 Applying it to one attempt after another gives the beta-binomial distribution. Its upper tail is the
 *chance* of the failures.
 
-After 8 answers and no failure, two failures in a row have the chance 1/10 * 2/11, or about 0.02.
-After 4 answers and 4 failures it is 5/10 * 6/11, or about 0.27.
+An outage of a kind, a node or a key is a sample in which everything has failed, and gets the same
+test. After 8 answers and no failure, two failures in a row have the chance 1/10 * 2/11, or about
+0.02. After 4 answers and 4 failures it is 5/10 * 6/11, or about 0.27.
 """
 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from collections.abc import Iterable
 from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans
 
 
 class Tally(NamedTuple):
@@ -60,35 +61,11 @@ def estimate_chance(sample: Tally, baseline: Tally) -> float:
     return math.exp(log_chance_of_all) + float(np.exp(log_chances).sum())
 
 
+def estimate_chance_of_outage(length: int, baselines: Iterable[Tally]) -> float:
+    """Return the lowest chance that any of some baselines gives to so many failures in a row."""
+    return min(estimate_chance(Tally(length, length), baseline) for baseline in baselines)
+
+
 def _log_rising(first: int, count: int) -> float:
     """Return the logarithm of first * (first + 1) * ..., with `count` factors."""
     return math.lgamma(first + count) - math.lgamma(first)
-
-
-@dataclass(frozen=True, slots=True)
-class Baseline:
-    """A sample of answers and failures, as sorted times, that shows how usual failures are."""
-
-    answers_ns: Integers
-    failures_ns: Integers
-
-    def estimate_chance(self, length: int, at_ns: int) -> float:
-        """Return how likely so many failures in a row are, by the sample up to a time."""
-        answers = int(np.searchsorted(self.answers_ns, at_ns, "right"))
-        failures = int(np.searchsorted(self.failures_ns, at_ns, "right"))
-        return estimate_chance(Tally(length, length), Tally(failures, answers + failures))
-
-
-class Baselines(NamedTuple):
-    """The baseline of all operations, and that of the operations that met no fault."""
-
-    overall: Baseline
-    without_faults: Baseline
-
-    def estimate_chance(self, length: int, at_ns: int) -> float:
-        """Return the lower of the two baselines' estimates.
-
-        Either baseline alone can make an outage look like a coincidence. The overall one includes
-        the failures that faults caused, and the one without faults may have very few operations.
-        """
-        return min(baseline.estimate_chance(length, at_ns) for baseline in self)

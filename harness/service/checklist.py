@@ -10,7 +10,8 @@ until their recovery bound has passed, and the checker `recovery` reports what i
 this module, so a run waits for exactly what it is judged by.
 
 One success does not show that an item works as well as before. `comparison.py` decides that, and
-what it finds are the `partial_items`.
+what it finds are the `partial_items`. This module has no statistics: each outage comes with the
+`chance` that the comparison's test gives it, as a sample in which everything has failed.
 
 An outage between two faults is over before the final phase, and so cannot be retried. It becomes an
 item only if enough operations of the load failed to prove it.
@@ -41,14 +42,14 @@ from functools import cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy_outages
 from splitbrain.service.comparison import Comparer
 from splitbrain.service.doubts import ENDED_EARLY, find_doubt, find_doubt_of_share, guess_cause
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.keys import find_key_outages
-from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
+from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.locks import find_stuck_locks
 from splitbrain.service.model import Outage, Service
 
@@ -79,6 +80,7 @@ class Checklist:
     def __init__(self, service: Service) -> None:
         self.service = service
         self.circumstances = Circumstances(service)
+        self.comparer = Comparer(self.circumstances)
 
     @cached_property
     def items(self) -> Sequence[Item]:
@@ -94,7 +96,7 @@ class Checklist:
     @cached_property
     def partial_items(self) -> Sequence[Item]:
         """What answers, but fails more often than before the faults."""
-        return [*map(self._judge_share, Comparer(self.circumstances).find_partial_outages())]
+        return [*map(self._judge_share, self.comparer.find_partial_outages())]
 
     def _judge_share(self, outage: Outage) -> Item:
         if exemption := find_exemption(self.circumstances, outage):
@@ -105,25 +107,7 @@ class Checklist:
     @property
     def are_failures_scattered(self) -> bool:
         """Whether a partial outage hits most keys. One that seems dead is then only unlucky."""
-        outages = (item.outage for item in self.partial_items)
-        has_failed = self.circumstances.has_failed
-        return any(self._is_scattered(it) for it in outages if has_failed[it.rows].any())
-
-    def _is_scattered(self, outage: Outage) -> bool:
-        service = self.service
-        has_failed = self.circumstances.has_failed
-        # An operation without a key has a negative code.
-        keys = service.key_codes
-        rows = np.flatnonzero(service.select(outage.kind, outage.node) & (keys >= 0))
-
-        def hits_most_keys(among: Integers) -> bool:
-            return 2 * len(np.unique(keys[among[has_failed[among]]])) > len(np.unique(keys[among]))
-
-        # A load that uses one key at a time may have stayed on a dead one for the whole sample.
-        meanwhile = rows[(rows >= outage.rows[0]) & (rows <= outage.rows[-1])]
-        is_mixed = np.isin(keys[meanwhile[~has_failed[meanwhile]]], keys[outage.rows]).any()
-        since_healing = rows[service.started_ns[rows] >= outage.period.from_ns]
-        return hits_most_keys(meanwhile) and bool(is_mixed or hits_most_keys(since_healing))
+        return any(self.comparer.hits_most_keys(item.outage) for item in self.partial_items)
 
     @cached_property
     def failing_keys(self) -> Sequence[Outage]:
@@ -176,7 +160,11 @@ class Checklist:
         service = self.service
         for kind, node in self._list_scopes():
             for outage in service.find_outages(
-                kind=kind, node=node, until_ns=service.final_start_ns
+                kind,
+                node,
+                service.quiet_periods,
+                least_ns=service.bound_ns,
+                until_ns=service.final_start_ns,
             ):
                 if not outage.is_open and outage.outlasts_bound and self._is_proved_by_load(outage):
                     yield outage
@@ -190,9 +178,7 @@ class Checklist:
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
-        return outage.chance <= UNUSUAL_CHANCE and bool(
-            self.circumstances.servers.list_others(outage)
-        )
+        return outage.is_unusual and bool(self.circumstances.servers.list_others(outage))
 
     def _find_open_outages(self) -> Iterator[Outage]:
         """Yield the kinds and nodes that have not worked since healing, or have stopped again."""
@@ -240,9 +226,7 @@ class Checklist:
         rows = np.flatnonzero(failed)
         if not len(rows):
             return None
-
-        chance = service.estimate_chance(len(rows), successes, attempts & ~successes, worked_ns)
-        return service.build_open_outage(kind, node, rows, chance=chance, worked_ns=worked_ns)
+        return service.build_open_outage(kind, node, rows, worked_ns=worked_ns)
 
     def _is_untested_peer(self, kind: str | None, node: str | None) -> bool:
         """Return whether a node got no such operation before the faults, and several others serve.
@@ -278,6 +262,6 @@ class Checklist:
             failed_in_last_round = (
                 service.started_ns[outage.rows[-1]] >= service.last_retry_round_ns
             )
-            is_beyond_chance = len(outage.rows) >= MIN_ATTEMPTS and outage.chance <= UNUSUAL_CHANCE
+            is_beyond_chance = len(outage.rows) >= MIN_ATTEMPTS and outage.is_unusual
             if (failed_in_last_round and is_beyond_chance) or service.is_final_read_outage(outage):
                 yield outage

@@ -277,6 +277,25 @@ class Comparer:
         has_lasted = self.has_failed[old[-MIN_FAILURES_IN_A_ROW - 4 * usual_gap :]].any()
         return bool(are_new_well and has_lasted) and found.chance <= UNUSUAL_CHANCE
 
+    def hits_most_keys(self, outage: Outage) -> bool:
+        """Group the sample of a partial outage by key, and return whether most keys have failed."""
+        service = self._service
+        has_failed = self.has_failed
+        if not has_failed[outage.rows].any():
+            return False  # it consists of declared refusals
+        # An operation without a key has a negative code.
+        keys = service.key_codes
+        rows = np.flatnonzero(service.select(outage.kind, outage.node) & (keys >= 0))
+
+        def have_most_failed(among: Integers) -> bool:
+            return 2 * len(np.unique(keys[among[has_failed[among]]])) > len(np.unique(keys[among]))
+
+        # A load that uses one key at a time may have stayed on a dead one for the whole sample.
+        meanwhile = rows[(rows >= outage.rows[0]) & (rows <= outage.rows[-1])]
+        is_mixed = np.isin(keys[meanwhile[~has_failed[meanwhile]]], keys[outage.rows]).any()
+        since_healing = rows[service.started_ns[rows] >= outage.period.from_ns]
+        return have_most_failed(meanwhile) and bool(is_mixed or have_most_failed(since_healing))
+
     def _select_late_load(self, period: QuietPeriod) -> Integers:
         """Return the operations of the load after the recovery bound, without one disturbance.
 

@@ -36,8 +36,7 @@ from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.value import canonical
 from splitbrain.service.comparison import FALSE_ALARMS
 from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.keys import EVEN_SHARE
-from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE, UNUSUAL_CHANCE
+from splitbrain.service.kinds import EVEN_SHARE, MIN_ATTEMPTS, PROOF_CHANCE
 from splitbrain.service.model import NEVER, NS, Outage, Service, select_errors
 from splitbrain.service.node_events import find_failed_disks, suggest_restart
 from splitbrain.service.onset import began_with_fault
@@ -170,7 +169,7 @@ def _follows_fault(run: Circumstances, outage: Outage) -> bool:
     is_compared &= service.is_before_faults | (service.ended_ns > service.quiet_periods[0].until_ns)
     earlier = np.flatnonzero(is_compared[: rows[-1] + 1])
     started_ns = service.started_ns[earlier]
-    periods = service.find_periods(started_ns)
+    periods = service.period_indexes[earlier]
     healed_ns = np.array([period.from_ns for period in service.quiet_periods])[periods]
     is_soon = started_ns < healed_ns + _SOON_S * service.meter.pace * NS
     is_soon |= np.diff(periods, prepend=0) > 0
@@ -287,7 +286,7 @@ def _may_be_chance(service: Service, outage: Outage) -> bool:
     if service.must_retries_succeed(outage.kind):
         return False  # these retries were built so that a healthy system accepts them
     # There are few retries, so a higher threshold is enough.
-    return outage.chance > UNUSUAL_CHANCE
+    return not outage.is_unusual
 
 
 def _doubt_kind(run: Circumstances, outage: Outage) -> str | None:

@@ -28,11 +28,8 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value, canonical
+from splitbrain.service.chance import estimate_chance_of_outage
 from splitbrain.service.model import Outage, Service
-
-EVEN_SHARE = 0.02
-"""If at most this share of a kind's operations failed before the faults, every node is assumed to
-serve every key."""
 
 
 class _FailedKey(NamedTuple):
@@ -52,9 +49,10 @@ def find_key_outages(service: Service) -> Iterator[Outage]:
             # The client may have a bug, which the checker `stats` reports. Such a kind is examined
             # only if the system says that it has not settled, and yet serves other final requests.
             continue
-        attempts = (
-            is_kind & service.is_final & service.has_ended & _select_at_serving_nodes(service, kind)
-        )
+        attempts = is_kind & service.is_final & service.has_ended
+        # A node that serves no key at all gets an outage of its own, not one for each key.
+        if serving_nodes := service.find_serving_nodes(kind):
+            attempts &= service.select_clients(serving_nodes)
         failed = attempts & _select_failures(service, kind)
         if failed.any():
             yield from _find_outages_of_kind(service, kind, attempts, failed)
@@ -63,16 +61,6 @@ def find_key_outages(service: Service) -> Iterator[Outage]:
 def list_outage_keys(outages: Iterable[Outage]) -> Sequence[Value]:
     """Return the keys of these outages, each once."""
     return [*{canonical(key): key for outage in outages for key in outage.keys or ()}.values()]
-
-
-def _select_at_serving_nodes(service: Service, kind: str) -> Booleans:
-    """Return the operations at the nodes that serve this kind, or at all nodes if none does.
-
-    A node that serves no key at all gets an outage of its own, not one for each key.
-    """
-    serving = [service.node_masks[node] for node in service.find_serving_nodes(kind)]
-    rows: Booleans = np.logical_or.reduce(serving) if serving else service.has_ended
-    return rows
 
 
 def _select_failures(service: Service, kind: str) -> Booleans:
@@ -109,10 +97,19 @@ def _find_outages_of_kind(
     healing may only be due to a brief election. The exception is a system that has reported all
     along that it has not settled: there `build_open_outage` counts the bound from the healing.
     """
-    # The share of these operations that failed while the system was healthy.
-    usual_share = service.measure_usual_failure_share(kind, at_serving_nodes=True)
+    # Followers refuse every key, so only the nodes that served the kind show what is usual.
+    usual = service.select_usual(kind)
+    at_servers = np.isin(service.node_indexes, service.node_indexes[usual & service.is_ok])
+    group = (service.kind_masks[kind] & at_servers) | attempts
+    # A dead key may have filled the load with failures, and some kinds occur only in final reads.
+    baselines = [
+        baseline
+        for until_ns in (service.quiet_periods[0].until_ns, service.retry_start_ns)
+        for baseline in service.tally_baselines(np.flatnonzero(failed), group, until_ns)
+    ]
     last_sample_ns = service.final_record.last_sample_ns
-    sampled_ns = last_sample_ns[1] if last_sample_ns and usual_share > EVEN_SHARE else 0
+    has_refusals = service.has_many_refusals(usual & at_servers)
+    sampled_ns = last_sample_ns[1] if last_sample_ns and has_refusals else 0
     nodes_serve_all_keys = _do_nodes_serve_all_keys(service, kind)
 
     for key, rows in _find_failed_keys(service, kind, attempts, failed):
@@ -132,8 +129,7 @@ def _find_outages_of_kind(
             # Where refusals are usual, a sample may ask so often that a busy key has a bad streak.
             failures = failures[max(0, (service.started_ns[failures] < sampled_ns).sum() - 1) :]
             if len(failures):
-                # The probability of so many failures in a row on the healthy system.
-                chance = usual_share ** len(failures)
+                chance = estimate_chance_of_outage(len(failures), baselines)
                 outage = service.build_open_outage(kind, node, failures, chance=chance)
                 yield replace(outage, keys=() if key is None else (key,))
 
@@ -163,7 +159,7 @@ def _do_nodes_serve_all_keys(service: Service, kind: str) -> bool:
     """
     is_unused_in_load = service.is_final[service.kind_masks[kind]].all()
     judged_kind = None if is_unused_in_load else kind
-    return service.measure_usual_failure_share(judged_kind, at_serving_nodes=False) <= EVEN_SHARE
+    return not service.has_many_refusals(service.select_usual(judged_kind))
 
 
 def _keep_last_phase(service: Service, rows: Integers) -> Integers:

@@ -25,6 +25,9 @@ MIN_FAILURES_IN_A_ROW = 10
 """Fewer failures in a row during the load say nothing about a kind of operation."""
 LEAST_SAMPLE = 20
 """The number of operations that is enough to estimate the usual share of failures."""
+EVEN_SHARE = 0.02
+"""If at most this share of a kind's operations failed before the faults, every node is assumed to
+serve every key."""
 UNUSUAL_CHANCE = 1e-3
 """A series of failures that is more likely than this is usual for its kind."""
 PROOF_CHANCE = Rule.UNPROVED_OUTAGE["chance"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from splitbrain.service.kinds import UNUSUAL_CHANCE
 from splitbrain.service.legacy import lacks_retries
 from splitbrain.service.model import Outage, Service
 
@@ -39,4 +38,4 @@ def _has_convincing_failures(service: Service, outage: Outage) -> bool:
 
     A refusal that a healthy system may give too is not such a failure.
     """
-    return outage.chance <= UNUSUAL_CHANCE and bool(service.shows_outage[outage.rows].any())
+    return outage.is_unusual and bool(service.shows_outage[outage.rows].any())

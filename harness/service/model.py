@@ -19,10 +19,9 @@ counts from that healing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
-from typing import NamedTuple
 
 import numpy as np
 
@@ -43,12 +42,14 @@ from splitbrain.core.script import FIRST_RECORDED_PROCESS, read_stopped_nodes, r
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service import legacy
-from splitbrain.service.chance import Baseline, Baselines, Shares, Tally
+from splitbrain.service.chance import Shares, Tally, estimate_chance_of_outage
 from splitbrain.service.kinds import (
+    EVEN_SHARE,
     LEAST_SAMPLE,
     MIN_ATTEMPTS,
     MIN_FAILURES_IN_A_ROW,
     PROOF_CHANCE,
+    UNUSUAL_CHANCE,
     are_attempts_conclusive,
     list_outage_outcomes,
     takes_lock,
@@ -66,10 +67,10 @@ _CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
 
 @dataclass(frozen=True, slots=True)
 class QuietPeriod:
-    """A time without faults."""
+    """A time in which the system has to serve: usually, one without faults."""
 
     after_fault: str
-    """The fault whose healing began it; "" before the first."""
+    """The fault whose healing began it; "" before the first, and for an absence."""
     from_ns: int
     until_ns: int = NEVER
 
@@ -109,19 +110,14 @@ class Outage:
         return self.served_again_ns is None and self.period.until_ns == NEVER
 
     @property
+    def is_unusual(self) -> bool:
+        """Whether the healthy system hardly ever has so many failures in a row."""
+        return self.chance <= UNUSUAL_CHANCE
+
+    @property
     def is_significant(self) -> bool:
         """Whether there are so many failures in a row that coincidence is ruled out."""
         return len(self.rows) >= MIN_FAILURES_IN_A_ROW and self.chance <= PROOF_CHANCE
-
-
-class _Series(NamedTuple):
-    """Failures in one quiet period, between two answers. Undescribed fields are as in `Outage`."""
-
-    rows: Integers
-    period: QuietPeriod
-    from_ns: int
-    previous_answer_ns: int
-    next_answer_ns: int | None
 
 
 class Service:
@@ -294,20 +290,21 @@ class Service:
             return min(PROMPT_S, timeout_s / 2) * facts.pace * NS
         return PROMPT_S * NS
 
-    def find_periods(self, started: Integers) -> Integers:
-        """Return the index of the last quiet period that began by each time; -1 if none did."""
-        return (
-            np.searchsorted([period.from_ns for period in self.quiet_periods], started, "right") - 1
-        )
+    def _locate(self, rows: Integers | slice, periods: Sequence[QuietPeriod]) -> Integers:
+        """Return the index of the period in which each operation began and ended; -1 if none."""
+        starts_ns = [period.from_ns for period in periods]
+        indexes = np.searchsorted(starts_ns, self.started_ns[rows], "right") - 1
+        ends_ns = np.array([period.until_ns for period in periods])
+        return np.where(self.ended_ns[rows] <= ends_ns[indexes], indexes, -1)
+
+    @cached_property
+    def period_indexes(self) -> Integers:
+        """The index of each operation's quiet period; -1 if it met a fault."""
+        return self._locate(slice(None), self.quiet_periods)
 
     @cached_property
     def met_no_fault(self) -> Booleans:
-        """The operations that met no fault."""
-        # An operation must end in the period in which it began. One that began before all periods
-        # has the index -1, which selects the appended end of -1, and so is not quiet.
-        until_ns = np.array([*(period.until_ns for period in self.quiet_periods), -1])
-        met_no_fault: Booleans = self.ended_ns <= until_ns[self.find_periods(self.started_ns)]
-        return met_no_fault
+        return self.period_indexes >= 0
 
     # The node, kind and key of each operation.
 
@@ -356,6 +353,11 @@ class Service:
         """Return the operations of a kind at a node; None stands for all."""
         is_kind = np.ones(len(self.history), np.bool_) if kind is None else self.kind_masks[kind]
         return is_kind if node is None else is_kind & self.node_masks[node]
+
+    def select_clients(self, nodes: Collection[str]) -> Booleans:
+        """Return the operations of the clients of some nodes, whichever node answered."""
+        indexes = [index for index, node in enumerate(self.node_masks) if node in nodes]
+        return np.isin(self.node_indexes, indexes)
 
     def get_invocation(self, row: int) -> Invocation:
         history = self.history
@@ -415,7 +417,7 @@ class Service:
         In each quiet period they count from the first answer of their node, or if it gave none, of
         any node.
         """
-        periods = self.find_periods(self.started_ns)
+        periods = self.period_indexes
         is_quiet = self.met_no_fault & self.has_ended
         answers = is_quiet & self.is_proper_reply
         places = self.node_indexes * len(self.quiet_periods) + periods
@@ -446,23 +448,21 @@ class Service:
         served = self.kind_masks[kind] & self.is_proper_reply & self.is_final
         return [node for node, at_node in self.node_masks.items() if at_node[served].any()]
 
-    def measure_usual_failure_share(self, kind: str | None, *, at_serving_nodes: bool) -> float:
-        """Return the share of a kind's operations that failed on the healthy system.
+    def select_usual(self, kind: str | None) -> Booleans:
+        """Return the operations of a kind on the healthy system.
 
-        The sample is the load before the faults. If that has fewer than `LEAST_SAMPLE` operations,
-        those in the quiet periods between faults are added.
-
-        at_serving_nodes: leave out the nodes that never served this kind, such as followers.
+        That is the load before the faults. If it has fewer than `LEAST_SAMPLE` of them, those in
+        the quiet periods between faults are added.
         """
         is_kind = self.select(kind, None)
-        sample = is_kind & self.is_before_faults
-        if sample.sum() < LEAST_SAMPLE:
-            is_between_faults = self.met_no_fault & (self.ended_ns <= self.healed_ns)
-            sample |= is_kind & is_between_faults & (self.ended_ns > self.quiet_periods[0].until_ns)
-        for at_node in self.node_masks.values():
-            if at_serving_nodes and not self.is_ok[sample & at_node].any():
-                sample &= ~at_node
-        return Tally.of(~self.is_ok[sample]).share
+        usual = is_kind & self.is_before_faults
+        if usual.sum() < LEAST_SAMPLE:
+            usual |= is_kind & (self.period_indexes > 0) & (self.ended_ns <= self.healed_ns)
+        return usual
+
+    def has_many_refusals(self, among: Booleans) -> bool:
+        """Return whether some operations failed so often that conflicts or followers are likely."""
+        return Tally.of(~self.is_ok[among]).share > EVEN_SHARE
 
     @cached_property
     def late_successes(self) -> Sequence[tuple[int, Value]]:
@@ -610,33 +610,96 @@ class Service:
             return None
         return self.meter.measure_outage_s(rows, NEVER)
 
-    def find_outages(
-        self, *, kind: str | None = None, node: str | None = None, until_ns: int = NEVER
-    ) -> Iterator[Outage]:
-        """Yield the outages of a kind, a node or both that have many failures, or are long or open.
+    def select_answers(self, kind: str | None) -> Booleans:
+        """Return the operations that end an outage of a kind, or for None, of all kinds.
 
-        until_ns: failures that began later do not count.
+        A `Fail` that may be a proper refusal ends only an outage of its own kind.
         """
-        attempts = self.ended_without_client_bug & self.select(kind, node)
-        failed = attempts & self.shows_outage & (self.started_ns < until_ns)
-        if not failed.any() or not self.is_ok[attempts].any():
+        is_answer = self.is_ok | self.succeeded_late if kind is None else ~self.shows_outage
+        return is_answer & self.select(kind, None) & self.ended_without_client_bug
+
+    def find_outages(
+        self,
+        kind: str | None,
+        node: str | None,
+        periods: Sequence[QuietPeriod],
+        *,
+        least_ns: float = 0,
+        until_ns: int = NEVER,
+    ) -> Iterator[Outage]:
+        """Yield the outages of a kind, a node or both, in some times without faults.
+
+        least_ns: as for `split_into_outages`. until_ns: failures that began later do not count.
+        """
+        attempts = self.select(kind, node)
+        rows = np.flatnonzero(attempts & self.shows_outage & (self.started_ns < until_ns))
+        if not len(rows) or not self.is_ok[attempts].any():
             return
 
-        # A `Fail` that may be a proper refusal ends an outage of its own kind. Only a success ends
-        # an outage of all kinds.
-        answered = attempts & (self.is_ok if kind is None else ~self.shows_outage)
-        baselines = self._build_baselines(answered, failed)
-        for series in self._split_into_series(
-            failed & self.met_no_fault, baselines.overall.answers_ns
-        ):
+        # A failure is left out if an answer came while it ran, or if none precedes it. Then the
+        # index is -1, which selects the appended `NEVER`.
+        answers_ns = np.sort(self.ended_ns[attempts & self.select_answers(kind)])
+        previous_answer = np.searchsorted(answers_ns, self.ended_ns[rows]) - 1
+        rows = rows[self.started_ns[rows] >= np.append(answers_ns, NEVER)[previous_answer]]
+        yield from self.split_into_outages(kind, node, rows, answers_ns, periods, least_ns=least_ns)
+
+    def split_into_outages(
+        self,
+        kind: str | None,
+        node: str | None,
+        rows: Integers,
+        answers_ns: Integers,
+        periods: Sequence[QuietPeriod],
+        *,
+        least_ns: float,
+    ) -> Iterator[Outage]:
+        """Cut the failures within some periods into series, and yield the long ones as outages.
+
+        answers_ns: when the answers came, in order. An answer or the end of a period ends a series.
+        least_ns: how long after its beginning a series must still have had a new failure. It also
+            needs `MIN_ATTEMPTS` failures.
+
+        Series are selected with arrays, because a run may have very many short ones. For example,
+        take answers at 1 s and 6 s, a fault from 3.5 s to 4 s, and these failures:
+
+            start of the failure   2 s  3 s  5 s  7 s
+            answer_counts          1    1    1    2
+            period_indexes         0    0    1    1
+
+        Equal columns form a series, so there are three. They begin at 2 s, at the healing at 4 s,
+        and at 7 s. Only the last is open.
+        """
+        rows = rows[np.argsort(self.started_ns[rows], kind="stable")]
+        period_indexes = self._locate(rows, periods)
+        rows = rows[period_indexes >= 0]
+        period_indexes = period_indexes[period_indexes >= 0]
+        answer_counts = np.searchsorted(answers_ns, self.started_ns[rows], "right")
+        # Neither number ever falls, so their sum changes whenever one of them does.
+        _, begins, sizes = np.unique(
+            answer_counts + period_indexes, return_index=True, return_counts=True
+        )
+
+        # These arrays have one element for each series.
+        period_start_ns = np.array([period.from_ns for period in periods])[period_indexes[begins]]
+        follows_answer = answer_counts[begins] > np.searchsorted(answers_ns, period_start_ns)
+        from_ns = np.where(follows_answer, self.started_ns[rows[begins]], period_start_ns)
+        is_long = self.started_ns[rows[begins + sizes - 1]] - from_ns >= least_ns
+        is_outage = is_long & (sizes >= MIN_ATTEMPTS)
+
+        group = self.select(kind, node) & (self.select_answers(kind) | self.shows_outage)
+        for begin, size, begin_ns in np.column_stack([begins, sizes, from_ns])[is_outage].tolist():
+            series = rows[begin : begin + size]
+            answer_count = answer_counts[begin]
+            worked_ns = int(answers_ns[answer_count - 1]) if answer_count else begin_ns
+            later_answers_ns = answers_ns[answer_count:]
             yield self.build_outage(
                 kind,
                 node,
-                series.rows,
-                series.period,
-                series.from_ns,
-                chance=baselines.estimate_chance(len(series.rows), series.previous_answer_ns),
-                served_again_ns=series.next_answer_ns,
+                series,
+                periods[period_indexes[begin]],
+                begin_ns,
+                chance=self.estimate_chance(series, group, worked_ns),
+                served_again_ns=int(later_answers_ns[0]) if len(later_answers_ns) else None,
             )
 
     def build_open_outage(
@@ -645,13 +708,16 @@ class Service:
         node: str | None,
         rows: Integers,
         *,
-        chance: float,
+        chance: float | None = None,
         worked_ns: int = 0,
     ) -> Outage:
         """Return the outage of failures since the last healing that no success has followed.
 
         worked_ns: when the last success before these failures ended.
+        chance: None to compare them with the operations of their kind and node until then.
         """
+        if chance is None:
+            chance = self.estimate_chance(rows, self.select(kind, node), worked_ns)
         is_relapse = worked_ns > self.healed_ns
         first_failure_ns = int(self.started_ns[rows[0]])
         if self._suggests_outage_since_healing(first_failure_ns) and not is_relapse:
@@ -671,6 +737,7 @@ class Service:
         *,
         chance: float,
         served_again_ns: int | None = None,
+        keys: tuple[Value, ...] | None = None,
     ) -> Outage:
         """Return the outage of some failures. The arguments are its fields."""
         return Outage(
@@ -683,6 +750,7 @@ class Service:
             outlasts_bound=self.outlasts_bound(rows, from_ns),
             served_again_ns=served_again_ns,
             chance=chance,
+            keys=keys,
         )
 
     def _suggests_outage_since_healing(self, first_failure_ns: int) -> bool:
@@ -700,90 +768,21 @@ class Service:
         is_of_key = outage.keys is not None and outage.node is None and not outage.is_stuck_lock
         return is_of_key and bool(self.started_ns[outage.rows[-1]] < self.retry_start_ns)
 
-    def estimate_chance(
-        self, length: int, answered: Booleans, failed: Booleans, at_ns: int
-    ) -> float:
-        """Return the probability that `length` operations in a row fail by coincidence.
+    def estimate_chance(self, rows: Integers, group: Booleans, until_ns: int) -> float:
+        """Return how likely these failures in a row are, by their group's earlier operations."""
+        return estimate_chance_of_outage(len(rows), self.tally_baselines(rows, group, until_ns))
 
-        It is estimated from the `answered` and `failed` operations that had ended by `at_ns`.
+    def tally_baselines(self, rows: Integers, group: Booleans, until_ns: int) -> list[Tally]:
+        """Return how often a group of operations had failed like these rows, until a time.
+
+        There are two baselines, since either alone can make an outage look like a coincidence. That
+        of all operations includes what faults have caused, and that without faults may be short.
         """
-        return self._build_baselines(answered, failed).estimate_chance(length, at_ns)
-
-    def _build_baselines(self, answered: Booleans, failed: Booleans) -> Baselines:
-        def build(sample: Booleans) -> Baseline:
-            return Baseline(
-                answers_ns=np.sort(self.ended_ns[answered & sample]),
-                failures_ns=np.sort(self.ended_ns[failed & sample]),
-            )
-
-        return Baselines(overall=build(self.has_ended), without_faults=build(self.met_no_fault))
-
-    def _split_into_series(self, failed: Booleans, answers_ns: Integers) -> Iterator[_Series]:
-        """Yield the series of failures that are many, last for the bound, or have not ended.
-
-        answers_ns: when the answers came, in order. An answer or a fault ends a series. Series are
-        selected with arrays, because a run may have very many short ones.
-
-        For example, take answers at 1 s and 6 s, a fault from 3.5 s to 4 s, and these failures:
-
-            start of the failure         2 s  3 s  5 s  7 s
-            previous_answer_by_failure   0    0    0    1
-            period_by_failure            0    0    1    1
-
-        Equal columns form a series, so there are three. They count from 2 s, from the healing at
-        4 s, and from 7 s. Only the last is open.
-        """
-        rows, previous_answer_by_failure = self._match_previous_answers(failed, answers_ns)
-        if not len(rows):
-            return
-
-        start_ns_by_failure = self.started_ns[rows]
-        period_by_failure = self.find_periods(start_ns_by_failure)
-        begins, ends = _find_constant_slices(previous_answer_by_failure, period_by_failure)
-
-        # From here on, the arrays have one element for each series.
-        previous_answer = previous_answer_by_failure[begins]
-        period_index = period_by_failure[begins]
-        healed_ns = np.array([period.from_ns for period in self.quiet_periods])[period_index]
-        was_answered_since_healing = answers_ns[previous_answer] >= healed_ns
-        from_ns = np.where(was_answered_since_healing, start_ns_by_failure[begins], healed_ns)
-
-        has_next_answer = previous_answer + 1 < len(answers_ns)
-        has_many_failures = ends - begins >= MIN_FAILURES_IN_A_ROW
-        is_long = start_ns_by_failure[ends - 1] - from_ns >= self.bound_ns
-        is_open = ~has_next_answer & (period_index == len(self.quiet_periods) - 1)
-        for series in np.flatnonzero(has_many_failures | is_long | is_open).tolist():
-            answer = int(previous_answer[series])
-            yield _Series(
-                rows=rows[begins[series] : ends[series]],
-                period=self.quiet_periods[int(period_index[series])],
-                from_ns=int(from_ns[series]),
-                previous_answer_ns=int(answers_ns[answer]),
-                next_answer_ns=int(answers_ns[answer + 1]) if has_next_answer[series] else None,
-            )
-
-    def _match_previous_answers(
-        self, failed: Booleans, answers_ns: Integers
-    ) -> tuple[Integers, Integers]:
-        """Return the rows of failures, and for each the index of the last answer before it.
-
-        A failure is left out if no answer precedes it, or if one came while it ran.
-        """
-        rows = np.flatnonzero(failed)
-        previous_answer = np.searchsorted(answers_ns, self.ended_ns[rows]) - 1
-        # Without a previous answer the index is -1, which selects the appended `NEVER`.
-        began_after_answer = self.started_ns[rows] >= np.append(answers_ns, NEVER)[previous_answer]
-        return rows[began_after_answer], previous_answer[began_after_answer]
-
-
-def _find_constant_slices(first: Integers, second: Integers) -> tuple[Integers, Integers]:
-    """Return the begins and the ends of the longest slices in which neither array changes.
-
-    For [4, 4, 4, 5] and [0, 0, 1, 1], the begins are [0, 2, 3] and the ends [2, 3, 4].
-    """
-    changes = (first[1:] != first[:-1]) | (second[1:] != second[:-1])
-    boundaries = np.flatnonzero(changes) + 1
-    return np.append(0, boundaries), np.append(boundaries, len(first))
+        # The narrowest sort of failure is counted, so that the usual conflicts hide no errors.
+        sorts = (self.shows_outage, ~self.is_proper_reply)
+        has_failed = next((sort for sort in sorts if sort[rows].all()), ~self.shows_service)
+        earlier = group & self.has_ended & (self.ended_ns <= until_ns)
+        return [Tally.of(has_failed[earlier]), Tally.of(has_failed[earlier & self.met_no_fault])]
 
 
 def find_by_group(

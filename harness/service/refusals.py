@@ -88,9 +88,7 @@ class Refusals:
         refused = (
             attempts & (service.started_ns > last_success_ns) & (service.ended_ns < period.until_ns)
         )
-        chance = service.estimate_chance(
-            int(refused.sum()), successes, attempts & ~successes, last_success_ns
-        )
+        chance = service.estimate_chance(np.flatnonzero(refused), attempts, last_success_ns)
         return chance > PROOF_CHANCE
 
     def _stopped_when_node_returned(self, last_success_ns: int) -> bool:

@@ -51,7 +51,7 @@ def test_each_failure_of_a_key_makes_chance_less_likely():
     load = [op(2, outcome, key="a") for outcome in ("ok", "fail") * 50]
     failures = [op(FINAL + n, "fail", key="a") for n in range(3)]
     (outage,) = find_key_outages(service_of(op(1, f="write", key="a"), *load, *failures))
-    assert outage.chance == pytest.approx(1 / 8)
+    assert outage.chance == pytest.approx(51 / 102 * 52 / 103 * 53 / 104)
 
 
 @pytest.mark.parametrize(("first", "is_unserved"), [("acquire", True), ("write", False)])

@@ -30,7 +30,6 @@ from splitbrain.core.script import read_transcript
 from splitbrain.service import legacy
 from splitbrain.service.comparison import CLIENT_SAMPLE
 from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.keys import EVEN_SHARE
 from splitbrain.service.kinds import LEAST_SAMPLE
 from splitbrain.service.model import Service
 from splitbrain.service.probes import Probe, list_kinds_to_retry
@@ -70,8 +69,7 @@ class Sampler:
         """Whether the clients must stay those of the load, because it has yet to go on."""
 
         # Usual refusals say nothing about haste. They may be conflicts, which haste would multiply.
-        usual_share = service.measure_usual_failure_share(None, at_serving_nodes=False)
-        self._has_usual_refusals = usual_share > EVEN_SHARE
+        self._has_usual_refusals = service.has_many_refusals(service.select_usual(None))
         self.brake = Brake(
             service.usual_interval_ns if is_sampled and not self._has_usual_refusals else 0,
             len(service.node_masks),
