@@ -124,6 +124,15 @@ class Checklist:
         """Whether a node serves nothing, and may still come back."""
         return any(item.is_pending and item.outage.kind is None for item in self.items)
 
+    @property
+    def open_items(self) -> Sequence[Item]:
+        """The items that have not worked since healing, or have stopped again."""
+        return [item for item in self.items if item.outage.is_open]
+
+    @property
+    def has_open_outage(self) -> bool:
+        return not all(item.is_excused for item in self.open_items)
+
     def _judge(self, outage: Outage) -> Item:
         """Decide whether an outage is excused, the system's fault, unproved, or still pending."""
         service = self.service

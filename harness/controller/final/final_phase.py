@@ -12,24 +12,25 @@ have not worked since healing. `service/progress.py` extends the wait while a ba
 If the load has hardly written since the last healing, its writes could hide a loss. It then goes on
 only after the reads, which keep its clients so that a defect of old connections still shows.
 
-This module has one method for each state, which performs it and updates the `Situation`. From that,
-`states.py` chooses the next state. A healthy run goes straight down. The states on the right try
-again, and like the last two they lead back to `CHECK_SERVICE`:
+Each pass of the loop performs one *round*, a batch of reads or of retries. It is the first of these
+that is needed. The checks are costly, so each is made only if those before it pass:
 
-    GO_ON
-    SETTLE
-    READ
-    CHECK_SERVICE -> AWAIT_ANSWER, READ_OTHER_SERVERS, AWAIT_KEYS or READ_RETURNED_NODE
-    CHECK_DATA    -> AWAIT_DATA
-    PLAN_RETRIES  -> RETRY
-    SAMPLE        (once nothing is left to retry)
-    READ_BACK
+    _await_answer         no read was answered, or all nodes deny that a key exists
+    _read_other_servers   a server behind a load balancer has not answered the reads
+    _await_keys           the reads of some keys have failed
+    _read_returned_node   a node is back that may have lost what it held
+    _await_data           a checker misses data in the final reads
+    _retry                items of the checklist have neither passed nor failed
+    _sample               the load could not go on before the reads, or has not reached some keys
+    _read_back            retries have written keys
 
-A *round* is one batch of reads or of retries. A *retry* sends a kind of operation again, writes
-included, to see whether it works; a *probe* says which kind, and where. A *sweep* repeats the reads
-of a round until each server behind a load balancer has answered. The `Situation` here is just the
-set of flags from which the next state is chosen. The functions of `legacy` are true for stored
-plans of earlier releases, which must replay without the steps that were added since.
+The invariant: `_retry` and `_sample` are chosen only while no key is unread and no data is known to
+be missing, because a new write could hide a loss.
+
+A *retry* sends a kind of operation again, writes included, to see whether it works; a *probe* says
+which kind, and where. A *sweep* repeats the reads of a round until each server behind a load
+balancer has answered. The functions of `legacy` are true for stored plans of earlier releases,
+which must replay without the steps that were added since.
 
 Two deadlines limit the loop, each of one recovery bound:
 
@@ -38,9 +39,9 @@ Two deadlines limit the loop, each of one recovery bound:
 - `_backlog` is for a system that answers no read, or whose answers lack data. It counts from the
   healing, and anew from each retry and each sign that the system is still catching up.
 
-For example, the first reads fail for the key x, and miss an element of the set y. `AWAIT_KEYS`
-reads x until that works. Only then does `CHECK_DATA` notice the element, and `AWAIT_DATA` reads y
-until it appears. Now a write can no longer hide a loss, so `RETRY` tries writes, and `READ_BACK`
+For example, the first reads fail for the key x, and miss an element of the set y. `_await_keys`
+reads x until that works. Only then does a checker notice the element, and `_await_data` reads y
+until it appears. Now a write can no longer hide a loss, so `_retry` tries writes, and `_read_back`
 reads them. If the element never appears, the phase ends without retries, and checkers report it.
 """
 
@@ -49,8 +50,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
-from functools import cached_property
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import TypeAlias
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.experiment import MissingData
@@ -60,19 +62,19 @@ from splitbrain.controller.final.reader import ALL_KEYS, Reader, list_failed_rea
 from splitbrain.controller.final.sampler import Sampler
 from splitbrain.controller.final.server_sweep import ServerSweep
 from splitbrain.controller.final.settler import DOWN_PATIENCE_S, SettleOutcome, Settler
-from splitbrain.controller.final.states import Data, Situation, State, choose_next_state
 from splitbrain.controller.timing import Workers
 from splitbrain.core.cluster import daemons_facet
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Generator
 from splitbrain.core.plugin import implemented
+from splitbrain.core.run import PlannedOperation
 from splitbrain.core.system import compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service import legacy
-from splitbrain.service.checklist import Checklist
+from splitbrain.service.checklist import Checklist, Item
 from splitbrain.service.model import NS, Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.probes import Probe
@@ -90,6 +92,9 @@ QUICK_ROUNDS = 2
 """The rounds of retries that need no pause: the first may only have found a stale connection."""
 STILL_CHANGING = "the final reads or the replicas were still changing"
 _AS_BEFORE = "operations to succeed as often as before the faults"
+_ALL_OPERATIONS = "all operations to work again"
+
+_Round: TypeAlias = Callable[[], None]
 
 
 @dataclass(kw_only=True)
@@ -147,25 +152,18 @@ class FinalPhase:
         """Follows the system's signs of work. The backlog *is draining*, and missing data may still
         arrive, until one recovery bound after the last of them."""
         uses_system_clients = experiment.workload_with_clients is None
-        self._situation = Situation(
-            has_fixed_operations=plan.operations is not None,
-            tests_recovery=uses_system_clients and not legacy.skips_recovery(plan),
-        )
+        self._tests_recovery = uses_system_clients and not legacy.skips_recovery(plan)
+        """False if the run only reads the data, as with a workload that brings its own clients."""
 
-        # What a state leaves for later ones.
-        self._checklist: Checklist
+        # What a round leaves for later ones.
         self._sweep: ServerSweep | None = None
         """The sweep for the last round of reads; None if there is none to finish."""
         self._reads_each_server = not legacy.ignores_balancers(plan)
-        self._missing_keys = ALL_KEYS
-        self._probes: Sequence[Probe] = ()
+        self._is_data_late = False
+        """Whether data was missing at the last check, and still had time to arrive."""
         self._postpones_writes = False
         """Whether the retries have only been reads so far, because a node is yet to return."""
-        self._has_settled = False
         self._has_begun_retries = False
-        self._was_read_cut_short = False
-        """Whether the first round of reads ran into its time limit, and so may have left keys
-        out."""
         self._is_as_before: bool | None = None
         """What the samples have shown; None until they are taken."""
         self._old_clients_until_s = math.inf
@@ -173,49 +171,26 @@ class FinalPhase:
         self._last_round_s = -math.inf
         self._has_gone_on = False
         self._has_open_outage = False
-        """Whether something still failed at the last check, and no rule excused it."""
+        """Whether no read worked at the last check, or something failed that no rule excuses."""
 
     def perform(self) -> bool:
-        """Go through the states; return whether the system is fit for another run."""
-        actions = {
-            State.GO_ON: self._go_on,
-            State.SETTLE: self._settle,
-            State.READ: self._read,
-            State.REPLAY_RETRIES: self._replay_retries,
-            State.CHECK_SERVICE: self._check_service,
-            State.AWAIT_ANSWER: self._await_answer,
-            State.READ_OTHER_SERVERS: self._read_other_servers,
-            State.AWAIT_KEYS: self._await_keys,
-            State.READ_RETURNED_NODE: self._read_returned_node,
-            State.CHECK_DATA: self._check_data,
-            State.AWAIT_DATA: self._await_data,
-            State.PLAN_RETRIES: self._plan_retries,
-            State.RETRY: self._retry,
-            State.SAMPLE: self._sample,
-            State.READ_BACK: self._read_back,
-        }
-        state = State.GO_ON
-        while state is not State.DONE:
-            actions[state]()
-            state = choose_next_state(state, self._situation)
-        return self._finish()
-
-    # The states.
-
-    def _go_on(self) -> None:
-        """Let the load go on before the final reads, if its writes can hide nothing."""
+        """Perform the phase; return whether the system is fit for another run."""
         if self._sampler.may_precede_reads:
             self._await_daemons()
             self._sampler.sample_load(self._stretch_before_reads)
+        has_settled = self._settle()
+        if self._experiment.plan.operations is None:
+            self._read_and_retry()
+        else:
+            self._replay(self._experiment.plan.operations)
+        return has_settled and self._settle_for_dumps() and self._serves_again()
 
-    def _settle(self) -> None:
-        """Wait for the system to settle, and record whether it did, or was still at work."""
+    def _settle(self) -> bool:
+        """Wait for the system to settle; record and return whether it did."""
         self.enter_phase("settle", limit_s=self.settler.settle_limit_s())
         self._await_daemons()
         settled = self.settler.settle("it did not settle")
         self.settler.control.raise_if_stopped()
-        self._has_settled = settled.has_settled
-
         if settled.is_draining:
             self.record(FinalRecord(draining=settled.reason))
         self._record_shortened_wait(settled)
@@ -226,113 +201,136 @@ class FinalPhase:
         self.enter_phase(
             "final", limit_s=self._round_limit_s, settled=settled.has_settled, reason=settled.reason
         )
+        return settled.has_settled
 
-    def _read(self) -> None:
-        """Read all keys for the first time. Reads that fail get one recovery bound from then."""
+    def _read_and_retry(self) -> None:
+        """Read all keys, and then perform rounds until nothing is open."""
         began_s = self._now_s()
         with self._round_of_reads():
             self._reader.read(ALL_KEYS)
-        if not self._situation.has_fixed_operations:
-            self._was_read_cut_short = self._now_s() - began_s >= self._round_limit_s
+        was_read_cut_short = self._now_s() - began_s >= self._round_limit_s
+        # Reads that have failed get one recovery bound from now.
         self._service_deadline = Deadline(self._now_s(), self._bound_s)
         self._old_clients_until_s = self._service_deadline.at_s
 
-    def _replay_retries(self) -> None:
-        """Perform the retries of a plan that lists its operations, as a shrunk plan does."""
-        operations = self._experiment.plan.operations or ()
-        retries = [operation for operation in operations if operation.phase == "retry"]
-        if retries:
+        while not (had_to_end := self._must_end()) and (perform_round := self._choose_round()):
+            perform_round()
+
+        self._end_sweep()
+        # If the phase had to end while missing data was still arriving, tell the checkers so.
+        if had_to_end and self._is_data_late and self._backlog.has_changed:
+            self.record(FinalRecord(draining=STILL_CHANGING))
+        if self._reader.has_unread_writes and not self.settler.control.stopped:
+            self._read_back()
+        # Likewise, tell them how many written keys the reads had no time for.
+        if was_read_cut_short and not self._must_end():
+            unread, written = count_unread_keys(self._build_service())
+            if unread:
+                self.record(FinalRecord(unread_keys=(unread, written)))
+
+    def _replay(self, operations: Sequence[PlannedOperation]) -> None:
+        """Read, and perform the retries of a plan that lists its operations, as after shrinking."""
+        self._reader.read(ALL_KEYS)
+        if retries := [operation for operation in operations if operation.phase == "retry"]:
             self._begin_retries()
             self._run_generator(replay(retries), self._round_limit_s + 2 * self._bound_s)
 
-    def _check_service(self) -> None:
-        """Find from the history what has not worked since healing."""
-        service = None if self._must_end() else self._build_service()
-        if service is None or not service.history:
-            self._situation = replace(self._situation, must_end=True)
-            return
+    def _serves_again(self) -> bool:
+        """Return whether the keys could be read, and nothing fails without an excuse."""
+        has_failed = self._reader.has_lost_key or self._has_open_outage
+        return not has_failed and self._is_as_before is not False
 
-        has_final_success = service.is_ok[service.is_final].any()
-        self._situation = replace(
-            self._situation,
-            is_silent=self._reader.has_read and not has_final_success,
-            has_answered=service.has_success_since_healing,
-            has_lost_key=self._reader.has_lost_key,
-            has_time_to_answer=self._has_time_to_answer(service),
-            awaits_server=self._advance_sweep(service),
+    # Choosing a round.
+
+    def _choose_round(self) -> _Round | None:
+        """Find from the history what has not worked since healing; return the round for it."""
+        service = self._build_service()
+        if not service.history:
+            return None
+        awaits_server = self._advance_sweep(service)
+        has_lost_key = self._reader.has_lost_key
+        is_silent = self._reader.has_read and not service.is_ok[service.is_final].any()
+        self._has_open_outage = is_silent
+        if (is_silent or has_lost_key) and self._has_time_to_answer(service):
+            return self._await_answer
+        is_down = is_silent and not service.has_success_since_healing
+        if is_down or has_lost_key or not self._tests_recovery:
+            return None
+
+        checklist = Checklist(service)
+        self._has_open_outage |= checklist.has_open_outage
+        return self._read_other_servers if awaits_server else self._choose_by_checklist(checklist)
+
+    def _choose_by_checklist(self, checklist: Checklist) -> _Round | None:
+        """Return the next round for a system that answers."""
+        failed_reads = list_failed_reads(checklist)
+        is_decided = self._is_decided(checklist, failed_reads)
+        if any(item.is_pending for item in failed_reads) and not is_decided:
+            return partial(self._await_keys, checklist)
+        if self._postpones_writes and not checklist.awaits_node:
+            return self._read_returned_node
+
+        missing = self._find_missing_data(checklist.service)
+        self._is_data_late = missing is not None and self._may_data_arrive(
+            missing, checklist.service
         )
-        if self._situation.tests_recovery:
-            self._note_checklist(Checklist(service))
+        if missing is not None and self._is_data_late:
+            return partial(self._await_data, missing.keys)
+
+        may_write = missing is None and all(item.is_excused for item in failed_reads)
+        if may_write and not is_decided and (probes := self._prober.choose_probes(checklist)):
+            return partial(self._retry, probes, checklist.service)
+        may_be_valid = all(item.is_excused or item.is_pending for item in checklist.open_items)
+        if may_write and may_be_valid and self._is_as_before is None:
+            return self._sample
+        return self._read_back if self._reader.has_unread_writes else None
+
+    # The rounds.
 
     def _await_answer(self) -> None:
-        self._announce_wait("the system to answer")
-        if self._pause():
+        if self._pause("the system to answer"):
             self._repeat_reads(ALL_KEYS)
 
     def _read_other_servers(self) -> None:
         assert self._sweep is not None
-        self._announce_wait(f"a read to reach {', '.join(self._sweep.unread_servers)}")
-        if self._pause(self._sweep.pause_s, needs_new_clients=True):
+        what = f"a read to reach {', '.join(self._sweep.unread_servers)}"
+        if self._pause(what, self._sweep.pause_s, needs_new_clients=True):
             self._reader.read(self._sweep.choose_keys())
 
-    def _await_keys(self) -> None:
-        self._announce_wait("keys to be readable again")
-        if self._pause():
+    def _await_keys(self, checklist: Checklist) -> None:
+        if self._pause("keys to be readable again"):
             self._service_deadline.count_round(self._now_s())
-            keys = self._reader.choose_failed_keys(self._checklist)
+            keys = self._reader.choose_failed_keys(checklist)
             self._repeat_reads(keys)
-            self._reader.read_control(self._checklist.service, keys)
+            self._reader.read_control(checklist.service, keys)
 
     def _read_returned_node(self) -> None:
         """Read all keys again, because a node is back that may have lost what it held."""
         self._postpones_writes = False
-        if self._pause():
+        if self._pause(_ALL_OPERATIONS):
             self._repeat_reads(ALL_KEYS)
 
-    def _check_data(self) -> None:
-        """Ask the checkers whether the reads lack data, and decide whether it may still come."""
-        find_missing = self._experiment.missing_data
-        missing = None
-        are_reads_current = self._reader.has_read and not self._reader.has_unread_writes
-        if find_missing and are_reads_current:
-            missing = find_missing(self._checklist.service.evidence)
+    def _await_data(self, keys: Sequence[Value]) -> None:
+        if self._pause("missing data to come back", needs_new_clients=True):
+            self._repeat_reads(keys)
 
-        data = Data.COMPLETE
-        if missing is not None:
-            self._missing_keys = missing.keys
-            data = Data.LATE if self._may_data_arrive(missing) else Data.OVERDUE
-        self._situation = replace(self._situation, data=data)
-
-    def _await_data(self) -> None:
-        self._announce_wait("missing data to come back")
-        if self._pause(needs_new_clients=True):
-            self._repeat_reads(self._missing_keys)
-
-    def _plan_retries(self) -> None:
-        """Choose the probes of the next round.
+    def _retry(self, probes: Sequence[Probe], service: Service) -> None:
+        """Perform one round of retries, and note the keys that must be read back.
 
         While a node is still expected back, the prober chooses only reads, since a write could hide
         what that node has lost.
         """
-        self._probes = self._prober.choose_probes(self._checklist)
-        if self._probes and not legacy.retries_only_reads(self._checklist.service.evidence):
+        if not legacy.retries_only_reads(service.evidence):
             self._postpones_writes = self._prober.first_writing_round is None
-        self._situation = replace(self._situation, has_probes=bool(self._probes))
-
-    def _retry(self) -> None:
-        """Perform one round of retries, and note the keys that must be read back."""
-        self._announce_wait("all operations to work again")
+        self._announce_wait(_ALL_OPERATIONS)
         are_probes_new = (
             self._prober.rounds < (self._prober.first_writing_round or 0) + QUICK_ROUNDS
         )
-        if not are_probes_new:
-            may_go_on = self._pause()
-            if not may_go_on:
-                return
-
+        if not are_probes_new and not self._pause(_ALL_OPERATIONS):
+            return
         self._service_deadline.count_round(self._now_s())
         with self._round_of_retries():
-            self._prober.perform(self._probes, self._round_limit_s)
+            self._prober.perform(probes, self._round_limit_s)
 
         # Restart the waits: what was just written may take a recovery bound to become readable, and
         # probes that were only just chosen may take one to succeed.
@@ -348,31 +346,6 @@ class FinalPhase:
         """Read the keys that retries have written."""
         with self._round_of_reads():
             self._reader.read_back()
-        self._situation = replace(self._situation, has_unread_writes=False)
-
-    def _finish(self) -> bool:
-        """Complete the evidence; return whether the system is fit for another run."""
-        self._end_sweep()
-        # If the phase had to end while missing data was still arriving, tell the checkers so.
-        was_wait_cut_off = self._situation.must_end and self._situation.data is Data.LATE
-        if was_wait_cut_off and self._backlog.has_changed:
-            self.record(FinalRecord(draining=STILL_CHANGING))
-
-        if self._reader.has_unread_writes and not self.settler.control.stopped:
-            self._read_back()
-
-        # Likewise, tell them how many written keys the reads had no time for.
-        if self._was_read_cut_short and not self._must_end():
-            unread, written = count_unread_keys(self._build_service())
-            if unread:
-                self.record(FinalRecord(unread_keys=(unread, written)))
-
-        return self._has_settled and self._settle_for_dumps() and self._serves_again()
-
-    def _serves_again(self) -> bool:
-        """Return whether the keys could be read, and nothing fails without an excuse."""
-        can_read = self._situation.can_read and not self._reader.has_lost_key
-        return can_read and not self._has_open_outage and self._is_as_before is not False
 
     # What is open.
 
@@ -405,17 +378,14 @@ class FinalPhase:
             self._reads_each_server = False  # the run can no longer be valid
         self._sweep = None
 
-    def _note_checklist(self, checklist: Checklist) -> None:
-        """Update the situation from the items of the checklist that have not passed.
+    def _is_decided(self, checklist: Checklist, failed_reads: Sequence[Item]) -> bool:
+        """Return whether further attempts are pointless.
 
-        An item is *open* if it has not worked since healing. Such an item may be *excused* by a
-        rule, or *pending*, so that further attempts can still decide it.
+        They are if an item has failed for good, or enough rounds have begun after the bound.
         """
-        failed_reads = list_failed_reads(checklist)
-        open_items = [item for item in checklist.items if item.outage.is_open]
         # Before the retries, this phase has tried only reads. An item without a rule has failed for
         # good: no rule excuses it or leaves it in doubt.
-        tried_items = open_items if self._has_begun_retries else failed_reads
+        tried_items = checklist.open_items if self._has_begun_retries else failed_reads
         has_pending_reads = any(item.is_pending for item in failed_reads)
         # A worse sample decides too, unless further reads can show that some keys are its cause.
         has_failed = any(item.rule is None for item in tried_items) or (
@@ -423,21 +393,15 @@ class FinalPhase:
             and (not has_pending_reads or checklist.are_failures_scattered)
             and not all(item.is_excused for item in checklist.partial_items)
         )
-        may_be_valid = all(item.is_excused or item.is_pending for item in open_items)
+        return has_failed or self._service_deadline.is_exhausted
 
-        self._checklist = checklist
-        self._has_open_outage = not all(item.is_excused for item in open_items)
-        self._situation = replace(
-            self._situation,
-            has_pending_reads=has_pending_reads,
-            are_reads_complete=all(item.is_excused for item in failed_reads),
-            # Further attempts are pointless in either case.
-            is_decided=has_failed or self._service_deadline.is_exhausted,
-            needs_sample=may_be_valid and self._is_as_before is None,
-            has_node_returned=self._postpones_writes and not checklist.awaits_node,
-        )
+    def _find_missing_data(self, service: Service) -> MissingData | None:
+        """Ask the checkers whether the final reads lack data, unless those are out of date."""
+        find_missing = self._experiment.missing_data
+        are_reads_current = self._reader.has_read and not self._reader.has_unread_writes
+        return find_missing(service.evidence) if find_missing and are_reads_current else None
 
-    def _may_data_arrive(self, missing: MissingData) -> bool:
+    def _may_data_arrive(self, missing: MissingData, service: Service) -> bool:
         """Return whether missing data may still appear, and so should be read once more.
 
         In general it may, until one recovery bound after the system's last sign of work.
@@ -451,7 +415,7 @@ class FinalPhase:
             return not is_simulated and not self._reader.has_repeated
 
         if not legacy.ignores_backlogs(self._experiment.plan):
-            self._note_progress(missing)
+            self._note_progress(missing, service)
         read_s = self._reader.last_repeat_s
         if not self._backlog.is_draining(read_s):
             return False
@@ -461,11 +425,11 @@ class FinalPhase:
             return False
         return True
 
-    def _note_progress(self, missing: MissingData) -> None:
+    def _note_progress(self, missing: MissingData, service: Service) -> None:
         """Look for signs of work: less missing data, new answers, or replicas that advance."""
         is_less_missing = self._backlog.note_missing(missing.anomalies, self._reader.last_repeat_s)
         if not is_less_missing:
-            self._backlog.note_answers(self._checklist.service)
+            self._backlog.note_answers(service)
 
         # A replica that advances prolongs the wait. Replicas that have all caught up do not end the
         # wait, because the missing data may still appear.
@@ -489,8 +453,11 @@ class FinalPhase:
         nodes = NodeEvents(self._build_service())
         return not nodes.exempt.isdisjoint(nodes.damaged)
 
-    def _pause(self, pause_s: float | None = None, *, needs_new_clients: bool = False) -> bool:
-        """Wait for the next round; return False if the run must end."""
+    def _pause(
+        self, what: str, pause_s: float | None = None, *, needs_new_clients: bool = False
+    ) -> bool:
+        """Say what the run waits for, and wait for the next round; return False if it must end."""
+        self._announce_wait(what)
         now_s = self._now_s()
         if pause_s is None:
             pause_s = self._service_deadline.take_pause_s(now_s, self._backlog.stalls_at_s)
@@ -498,7 +465,6 @@ class FinalPhase:
         until_s = now_s + pause_s
         while (left_s := until_s - self._now_s()) > 0.001:
             if self._must_end():
-                self._situation = replace(self._situation, must_end=True)
                 return False
             self.settler.timing.wait(self.settler.control, min(left_s, 1.0))
 
@@ -593,7 +559,6 @@ class FinalPhase:
         # resume the load, whose requests may rightly be refused.
         self.record(FinalRecord(sure_retries=tuple(sorted(self._prober.direct_kinds))))
         self._reader.note_writes(written_keys)
-        self._situation = replace(self._situation, has_unread_writes=self._reader.has_unread_writes)
 
     def _run_generator(self, generator: Generator, limit_s: float | None = None) -> None:
         """Perform a generator, but give up if a key is lost, or a down daemon stops all service."""

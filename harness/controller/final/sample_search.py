@@ -101,10 +101,10 @@ class SampleSearch:
 
         size: the operations of a complete sample. from_ns: when it may begin at the earliest.
         """
-        began_ns = self.now_ns()
+        self.began_ns = began_ns = self.now_ns()
         sample = self._take(from_ns, size)
-        pace = self._service.meter.pace
-        due_ns = began_ns + self._service.bound_ns
+        pace = self.service.meter.pace
+        due_ns = began_ns + self.service.bound_ns
         last_ns = due_ns + LATE_LIMIT_S * pace * NS
         enough_ns = began_ns + self.effort.patience_s * pace * NS
         has_grown = True
@@ -145,18 +145,18 @@ class SampleSearch:
 
     def _take(self, from_ns: int, size: int) -> Sample:
         """Return the last operations since a time, at most so many."""
-        self._service = self.build_service()
-        comparer = Comparer(Circumstances(self._service))
-        rows = comparer.select(max(from_ns, self._service.rejoined_ns), NEVER)[-size:]
+        self.service = self.build_service()
+        comparer = Comparer(Circumstances(self.service))
+        rows = comparer.select(max(from_ns, self.service.rejoined_ns), NEVER)[-size:]
         slowdown = comparer.find_slowdown(rows).factor if self.effort.awaits_speed else 0
         self.sample = Sample(
             rows,
             [*comparer.compare(rows)],
             is_slow=slowdown >= Rule.LASTING_DEGRADATION["latency_factor"],
-            is_load_worse=any(comparer.find_late_outages(self._service.quiet_periods[1:][-1:])),
+            is_load_worse=any(comparer.find_late_outages(self.service.quiet_periods[1:][-1:])),
         )
         return self.sample
 
     def _may_hurry(self, sample: Sample) -> bool:
         is_ruled_out = not self.may_hurry or self.brake.is_engaged
-        return not is_ruled_out and bool(self._service.is_proper_reply[sample.rows].all())
+        return not is_ruled_out and bool(self.service.is_proper_reply[sample.rows].all())

@@ -23,7 +23,7 @@ from splitbrain.controller.final.sample_search import (
     IN_HUNT,
     SIMULATED,
     USUAL,
-    Sample,
+    NextStretch,
     SampleSearch,
 )
 from splitbrain.core.script import read_transcript
@@ -37,8 +37,6 @@ from splitbrain.service.record import FinalRecord
 
 Stretch: TypeAlias = Callable[[], AbstractContextManager[None]]
 """Returns the context in which the final phase lets some operations be sent."""
-_Send: TypeAlias = Callable[[int, float, bool], bool]
-"""Takes the most operations, the most seconds and whether to hurry; returns whether it could."""
 
 
 @dataclass(kw_only=True)
@@ -87,19 +85,26 @@ class Sampler:
 
     def sample_load(self, stretch: Stretch) -> None:
         """Let the load go on, for as long as its end does not show whether the system is well."""
-
-        def send(operations: int, limit_s: float, is_hurried: bool) -> bool:
-            if can_send := self.prober.can_resume and not self.must_end():
-                with stretch():
-                    self.prober.resume_load(operations, limit_s, is_hurried=is_hurried)
-            return can_send
-
         nodes = Circumstances(self._service).nodes.expected_to_serve
-        self._search(send, max(1, sum(self._sizes.values()) * len(nodes)), from_ns=0)
+        search = self._begin_search()
+        for wanted in search.plan(max(1, sum(self._sizes.values()) * len(nodes)), from_ns=0):
+            if not self._send_load(stretch, wanted):
+                break
+        self._conclude(search)
+
         if not self._is_as_before and self.keeps_clients:
             self.give_up_clients()
-            send(CLIENT_SAMPLE, self._effort.patience_s, False)
+            self._send_load(stretch, NextStretch(CLIENT_SAMPLE, self._effort.patience_s, False))
         self.keeps_clients = self._is_load_due = False
+
+    def _send_load(self, stretch: Stretch, wanted: NextStretch) -> bool:
+        """Let the load send a stretch; return whether it could."""
+        if can_send := self.prober.can_resume and not self.must_end():
+            with stretch():
+                self.prober.resume_load(
+                    wanted.operations, wanted.limit_s, is_hurried=wanted.is_hurried
+                )
+        return can_send
 
     def give_up_clients(self) -> None:
         """Replace the load's clients, which have failed beyond the bound. New ones may succeed."""
@@ -120,50 +125,40 @@ class Sampler:
         return self._is_as_before
 
     def _sample_keys(self, stretch: Stretch, *, has_load: bool) -> None:
-        def plan() -> list[Probe]:
-            run = Circumstances(self._service)
-            return self.prober.plan_sample(run, self._sizes, has_load=has_load)
+        def plan(service: Service) -> list[Probe]:
+            return self.prober.plan_sample(Circumstances(service), self._sizes, has_load=has_load)
 
-        def send(operations: int, limit_s: float, is_hurried: bool) -> bool:
-            if probes := [] if self.must_end() else plan()[:operations]:
-                with stretch():
-                    interval_ns = 0 if is_hurried else self._service.usual_interval_ns
-                    self.prober.attempt_once(probes, limit_s, interval_ns)
-            return bool(probes)
+        if not (size := len(plan(self.build_service()))):
+            return
+        self.record(FinalRecord(older_keys_ns=self.now_ns()))
+        search = self._begin_search()
+        for operations, limit_s, is_hurried in search.plan(size, self.now_ns()):
+            if self.must_end() or not (probes := plan(search.service)[:operations]):
+                break
+            with stretch():
+                interval_ns = 0 if is_hurried else search.service.usual_interval_ns
+                self.prober.attempt_once(probes, limit_s, interval_ns)
+        self._conclude(search)
 
-        self._service = self.build_service()
-        if size := len(plan()):
-            self.record(FinalRecord(older_keys_ns=self.now_ns()))
-            self._search(send, size, self.now_ns())
-
-    def _search(self, send: _Send, size: int, from_ns: int) -> None:
-        """Send stretches until a sample decides, and record that one."""
-
-        def renew_service() -> Service:
-            self._service = self.build_service()
-            return self._service
-
-        began_ns = self.now_ns()
-        search = SampleSearch(
+    def _begin_search(self) -> SampleSearch:
+        return SampleSearch(
             effort=self._effort,
-            build_service=renew_service,
+            build_service=self.build_service,
             now_ns=self.now_ns,
             may_hurry=not (self._is_simulated or self._has_usual_refusals),
             brake=self.brake,
         )
-        for stretch in search.plan(size, from_ns):
-            if not send(*stretch):
-                break
-        self._conclude(search.sample, began_ns)
 
-    def _conclude(self, sample: Sample, began_ns: int) -> None:
+    def _conclude(self, search: SampleSearch) -> None:
+        """Record the sample that has decided a search."""
+        sample = search.sample
         self._is_as_before = not sample.is_worse
         if len(sample.rows):
-            span_ns = int(self._service.started_ns[sample.rows[0]]), self.now_ns()
-            is_late = span_ns[0] >= self._service.healed_ns + self._service.bound_ns
+            span_ns = int(search.service.started_ns[sample.rows[0]]), self.now_ns()
+            is_late = span_ns[0] >= search.service.healed_ns + search.service.bound_ns
             self.record(
                 FinalRecord(
-                    first_sample_ns=began_ns,
+                    first_sample_ns=search.began_ns,
                     last_sample_ns=span_ns,
                     slow_sample_ns=span_ns if sample.is_slow and is_late else None,
                 )

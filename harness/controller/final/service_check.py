@@ -102,4 +102,4 @@ class ServiceCheck:
         records, _ = self.journal(0)
         evidence = replace(from_journal(records), facts=self.facts())
         checklist = Checklist(Service(evidence.history, evidence, self.pacer.recovery_bound_s))
-        return any(item.outage.is_open and not item.is_excused for item in checklist.items)
+        return checklist.has_open_outage
