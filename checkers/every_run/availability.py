@@ -21,7 +21,7 @@ from splitbrain.core.objectives import RESULTS, Attainment, ObjectiveResult
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, unknown
-from splitbrain.service.operation_errors import most_frequent_error
+from splitbrain.service.operation_errors import describe_top_error
 
 
 @dataclass(frozen=True)
@@ -59,9 +59,5 @@ class Availability(HistoryChecker):
 def _describe_low_availability(history: History, required: float) -> Anomaly:
     failed = np.flatnonzero(history.outcome != OK_CODE)
     text = f"{required * 100:.6g} % of operations must succeed, but {len(failed):,} of "
-    text += f"{len(history):,} did not"
-    error = most_frequent_error(history, failed)
-    if error is not None:
-        message, count = error
-        text += f"; {count:,} ended with: {message}"
+    text += f"{len(history):,} did not{describe_top_error(history, failed)}"
     return anomaly("low-availability", text, [history[int(row)] for row in failed[:SHOWN]])

@@ -53,7 +53,7 @@ def judge_recorded_calls(checklist: Checklist) -> Iterator[Verdict]:
 
     yield from judge_checklist_items(service, checklist.partial_items)
     yield from report_what_was_not_compared(checklist)
-    if not service.is_ok[service.started_ns >= service.healed_ns].any():
+    if not service.has_served_again:
         yield Rule.PROBABLE_MISTAKE.apply(
             figures(),
             f"no recorded call succeeded after {service.quiet_periods[-1].after_fault}, so nothing "

@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-import numpy as np
-
 from splitbrain.checkers.every_run.daemon_exits import log_lines
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
 from splitbrain.core.effects import Effect
@@ -18,7 +16,7 @@ from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.rules import Rule
-from splitbrain.core.value import from_canonical
+from splitbrain.service.model import select_errors
 
 TEXT_SHOWN = 200
 
@@ -64,9 +62,7 @@ def find_damage_in_history(
     Later ones get `EXPLAINED_DAMAGE`. Crashes, power cuts and full disks do not explain such
     errors, because clients must never see a torn write.
     """
-    errors = [str(from_canonical(text)) for text in history.error.dictionary]
-    # `items` has an index into `errors` for each operation. -1, for no error, selects the False.
-    met_damage = np.array([*map(reports_damage, errors), False])[history.error.items]
+    met_damage = select_errors(history, reports_damage)
     met_damage &= history.outcome != OK_CODE  # the checker `values` judges successes
 
     before_damaging_fault = met_damage.copy()
@@ -79,7 +75,7 @@ def find_damage_in_history(
         (Rule.EXPLAINED_DAMAGE, met_damage & ~before_damaging_fault),
     ):
         if count := int(rows.sum()):
-            error = errors[history.error.items[rows.argmax()]][:TEXT_SHOWN]
+            error = str(history.error.value(int(rows.argmax())))[:TEXT_SHOWN]
             operations = "1 operation" if count == 1 else f"{count:,} operations"
             yield rule, describe_damage(rule, f"{operations} ended with: {error}")
 

@@ -9,7 +9,7 @@ For example, n1 is dead from 5 s to 20 s, and the recovery bound is 10 s. Its do
 failures of their clients, with no answer between them, is an *outage*. If it goes on after 15 s at
 both nodes, the system has not failed over. Both must fail, since perhaps only one of them serves.
 
-Other modules measure, and this one judges. `TrafficReader` finds the takeover. `find_outages` finds
+Other modules measure, and this one judges. `Traffic` finds the takeover. `find_outages` finds
 the outages of all operations and of each *kind* (such as `read`), and `KeyJudge` those of keys. An
 outage that does not end in time is a *problem*, and has one of three results:
 
@@ -39,7 +39,7 @@ from splitbrain.checkers.every_run.failover_outages import (
     find_outages,
     to_period,
 )
-from splitbrain.checkers.every_run.failover_traffic import Traffic, TrafficReader
+from splitbrain.checkers.every_run.failover_traffic import Traffic
 from splitbrain.checkers.every_run.refusals import (
     choose_examples,
     count_prompt_refusals,
@@ -187,7 +187,6 @@ class _Judge:
         suspicious_s = max(2 * usual_s, Rule.OPEN_OUTAGE["share"] * service.bound_s)
         self._least_outage_ns = min(suspicious_s * NS, service.bound_ns)
         """A shorter outage is a usual failover, and is not reported."""
-        self._traffic_reader = TrafficReader(service)
         self._key_judge = KeyJudge(service)
 
     def examine(self, absence: Absence) -> tuple[float | None, Sequence[_Problem]]:
@@ -198,7 +197,7 @@ class _Judge:
         """
         # `traffic.rows` are the operations during the absence, and `rest_rows` are the same without
         # the successes at isolated nodes. `keys` follows the consecutive failures of each key.
-        traffic = self._traffic_reader.read(absence)
+        traffic = Traffic(self._service, absence)
         keys = self._key_judge.track_streaks(traffic.rest_rows, absence.rest)
         problems = self._find_problems(absence, traffic, keys)
         if traffic.takeover_ns is None:
@@ -319,9 +318,7 @@ class _Judge:
     def _list_nodes_to_ask(self, absence: Absence) -> Collection[str]:
         """Return the nodes of the rest that accept clients, even those that got no client."""
         nodes = Facts(self._service.evidence.facts).client_nodes
-        if nodes is not None:
-            return absence.rest.intersection(map(str, nodes))
-        return absence.rest
+        return absence.rest.intersection(map(str, nodes or ()))
 
 
 def _write_headline(absence: Absence, outage: Outage) -> str:

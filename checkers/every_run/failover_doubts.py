@@ -179,9 +179,7 @@ def _mark_keys(service: Service, in_absence: Integers, failed: Booleans) -> _Key
         served: set[str] = set()
         keys_by_row = {}
         for row in _filter_rows(in_absence, is_kind).tolist():
-            operation = service.get_invocation(row)
-            touched = service.meanings.keys(operation.f, operation.key, operation.argument)
-            keys = {canonical(key) for key in touched or [None]}
+            keys = service.name_all_keys(row) or {canonical(None)}
             keys_by_row[row] = keys
             served_earlier[row] = keys <= served
             if service.is_ok[row] and not failed[row]:

@@ -35,7 +35,6 @@ from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import INFO_CODE
 from splitbrain.core.rules import Rule
-from splitbrain.core.value import canonical
 from splitbrain.service.absences import Absence
 from splitbrain.service.key_failover import (
     LEAST_STREAK,
@@ -180,7 +179,9 @@ class KeyJudge:
         # An interrupted write may have left its keys locked. So the outage must outlast the bound
         # even without the operations that use those keys.
         locked = self._find_interrupted_keys(absence)
-        avoids_locks = [locked.isdisjoint(self._name_keys(row)) for row in outage.rows.tolist()]
+        avoids_locks = [
+            locked.isdisjoint(self._service.name_all_keys(row)) for row in outage.rows.tolist()
+        ]
         if not self._service.outlasts_bound(outage.rows[avoids_locks], outage.from_ns):
             return Rule.UNPROVED_OUTAGE, (
                 "a write that the fault interrupted may still hold a lock: raise recovery_bound_s "
@@ -209,10 +210,9 @@ class KeyJudge:
         begun_ns = min(life.begun_ns or 0 for life in service.faults if life.id in absence.faults)
         interrupted = (service.started_ns < absence.from_ns) & (service.ended_ns >= begun_ns)
         interrupted &= service.history.outcome == INFO_CODE
-        interrupted &= ~service.meanings.rows(service.history, lambda function: function.only_reads)
-        return {key for row in np.flatnonzero(interrupted).tolist() for key in self._name_keys(row)}
-
-    def _name_keys(self, row: int) -> set[str]:
-        operation = self._service.get_invocation(row)
-        keys = self._service.meanings.keys(operation.f, operation.key, operation.argument)
-        return {canonical(key) for key in keys}
+        interrupted &= ~service.is_read
+        return {
+            key
+            for row in np.flatnonzero(interrupted).tolist()
+            for key in self._service.name_all_keys(row)
+        }

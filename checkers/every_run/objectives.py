@@ -24,7 +24,6 @@ from functools import cache
 
 import numpy as np
 
-from splitbrain.analysis.error_counts import ERROR_SHOWN
 from splitbrain.checkers.every_run.refusals import select_timeouts
 from splitbrain.checkers.shared.findings import SHOWN, AnomalyCollector, anomaly
 from splitbrain.core.columns import Booleans, Integers
@@ -47,7 +46,7 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.script import TRANSCRIPT, RequiredBlock, read_transcript
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import MIN_SAMPLES, Timing
-from splitbrain.service.operation_errors import most_frequent_error
+from splitbrain.service.operation_errors import describe_top_error
 
 MIN_WITNESSES = 3
 """How many requests must be too slow, or meet an outage, to show more than an outlier."""
@@ -191,10 +190,7 @@ class _ObjectivesCheck:
         failed = self._requests.select(~self._requests.is_ok)
         text = f"{len(failed):,} of {len(self._requests):,} {self._noun} did not succeed"
         text += f" {self._where}, but {requirement}"
-        error = most_frequent_error(self._meter.history, failed.rows)
-        if error is not None:
-            error_text, error_count = error
-            text += f"; {error_count:,} ended with: {error_text[:ERROR_SHOWN]}"
+        text += describe_top_error(self._meter.history, failed.rows)
 
         # Overload cannot excuse failures that came at once, so their anomaly gets no `Timing`.
         fast_failures = failed.select(self._mask_prompt(failed))

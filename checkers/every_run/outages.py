@@ -40,7 +40,7 @@ from splitbrain.service.chance import Shares
 from splitbrain.service.checklist import Item
 from splitbrain.service.keys import list_outage_keys
 from splitbrain.service.model import NEVER, NS, Outage, Service
-from splitbrain.service.node_events import find_failed_disks, suggest_restart
+from splitbrain.service.node_events import explain_failed_disks
 from splitbrain.service.probes import find_untried_writes
 
 NO_RECOVERY = "no-recovery"
@@ -253,7 +253,7 @@ def _describe_kind_outage(service: Service, outage: Outage, all_proved: Sequence
         text += f"; {successes:,} other operations succeeded meanwhile"
     if outage.served_again_ns is not None and outage.served_again_ns > outage.period.until_ns:
         text += "; it worked again only after a later fault"
-    hint = suggest_restart(find_failed_disks(service, outage.from_ns))
+    hint = explain_failed_disks(service, outage.from_ns)
     return text + describe_errors(service, outage.rows) + (f"; {hint}" if hint else "")
 
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import re
 
-from splitbrain.analysis.error_counts import ERROR_SHOWN
 from splitbrain.analysis.failures import typical_failures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
@@ -21,7 +20,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation
 from splitbrain.core.rules import Rule
 from splitbrain.service.model import NS, Service, select_errors
-from splitbrain.service.operation_errors import most_frequent_error
+from splitbrain.service.operation_errors import describe_top_error
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
 """A short timeout is prompt too, but it is no answer."""
@@ -69,10 +68,5 @@ def describe_errors(service: Service, rows: Integers) -> str:
         return "; it was refused although nobody could hold it"
 
     # `typical_failures` passes over redirects to another node, unless nearly all errors are such.
-    error = most_frequent_error(
-        service.history, typical_failures(service.history, rows, service.evidence)
-    )
-    if error is None:
-        return ""
-    text, count = error
-    return f"; {count:,} ended with: {text[:ERROR_SHOWN]}"
+    typical = typical_failures(service.history, rows, service.evidence)
+    return describe_top_error(service.history, typical)

@@ -18,7 +18,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.analysis.controller_pause import paused_load_s
-from splitbrain.analysis.error_counts import ERROR_SHOWN
 from splitbrain.checkers.every_run.blind_spots import add_blind_spots
 from splitbrain.checkers.every_run.degradation import find_degradation
 from splitbrain.checkers.every_run.failing_operations import find_failing_operations
@@ -41,7 +40,7 @@ from splitbrain.core.verdict import Status, Verdict, figures, unknown, valid
 from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
 from splitbrain.service.model import select_client_bugs
-from splitbrain.service.operation_errors import most_frequent_error
+from splitbrain.service.operation_errors import describe_top_error, most_frequent_error
 
 _QUANTILES = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
 _OUTCOMES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
@@ -303,10 +302,7 @@ def _record_failing_operations(
     history: History, evidence: Evidence, load: Booleans
 ) -> Iterator[AppliedRule]:
     for rule, text, tried in find_failing_operations(history, evidence, load):
-        ended = ""
-        if error := most_frequent_error(history, tried):
-            message, count = error
-            ended = f", {count} ended with: {message[:ERROR_SHOWN]}"
+        ended = describe_top_error(history, tried, separator=", ")
         yield rule.record(f"{text} ({int(tried.sum())} were tried{ended})")
 
 

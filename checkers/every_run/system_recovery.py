@@ -43,7 +43,10 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid, valid
 from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.model import NEVER, NS, Service, select_client_bugs
-from splitbrain.service.node_events import NodeEvents, find_failed_disks, suggest_restart
+from splitbrain.service.node_events import (
+    NodeEvents,
+    explain_failed_disks,
+)
 from splitbrain.service.operation_errors import most_frequent_error
 
 SHOWN = 3
@@ -267,7 +270,7 @@ def _build_anomaly(
         text += f"; the first success came {attempts.recovery_s:.1f} s after it"
     elif not service.is_ok.any():
         text += "; nothing had succeeded before that either"
-    elif hint := suggest_restart(find_failed_disks(service)):
+    elif hint := explain_failed_disks(service):
         text += f"; {hint}"
 
     stays_down = attempts.recovery_s is None

@@ -50,11 +50,6 @@ class UnrelatedFailures:
         return is_unrelated
 
     @cached_property
-    def _is_read(self) -> Booleans:
-        service = self._service
-        return service.meanings.rows(service.history, lambda function: function.only_reads)
-
-    @cached_property
     def may_mean_no_such_key(self) -> Booleans:
         """The refused reads that may only say that their key does not exist."""
         service = self._service
@@ -65,7 +60,7 @@ class UnrelatedFailures:
 
         # A key that was written before the first fault certainly exists.
         is_before_faults = service.ended_ns <= service.quiet_periods[0].until_ns
-        existing_keys = service.key_codes[history.took_effect & ~self._is_read & is_before_faults]
+        existing_keys = service.key_codes[history.took_effect & ~service.is_read & is_before_faults]
         return is_refused_read & ~np.isin(service.key_codes, existing_keys)
 
     @property
@@ -79,7 +74,7 @@ class UnrelatedFailures:
         if self._may_remove_keys:
             return np.zeros_like(service.is_ok)
 
-        is_write = service.history.took_effect & ~self._is_read
+        is_write = service.history.took_effect & ~service.is_read
         first_write_ns = find_by_group(
             service.key_codes, np.minimum, service.ended_ns, among=is_write
         )
@@ -95,13 +90,13 @@ class UnrelatedFailures:
         service = self._service
 
         # A write with an unknown outcome may be applied at any time, so nothing is surely after it.
-        may_have_written = ~self._is_read & (service.history.outcome != FAIL_CODE)
+        may_have_written = ~service.is_read & (service.history.outcome != FAIL_CODE)
         applied_by_ns = np.where(service.is_ok, service.ended_ns, NEVER)
         last_write_ns = find_by_group(
             service.key_codes, np.maximum, applied_by_ns, among=may_have_written
         )
         last_read_ns = find_by_group(
-            service.key_codes, np.maximum, service.started_ns, among=self._is_read & service.is_ok
+            service.key_codes, np.maximum, service.started_ns, among=service.is_read & service.is_ok
         )
 
         was_written = last_write_ns > 0

@@ -10,16 +10,17 @@ from collections.abc import Iterator
 from itertools import islice
 
 import numpy as np
-from numpy.typing import NDArray
 
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import SHOWN, anomaly
+from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import OK_CODE, OPEN, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid, unknown
+from splitbrain.service.model import select_errors
 from splitbrain.values.recorded import sent_values, settings_in
 from splitbrain.values.translation import CORRUPT
 
@@ -52,14 +53,10 @@ class Values(HistoryChecker):
         return invalid((_build_anomaly(history[row]) for row in shown), corrupt=len(rows))
 
 
-def select_corrupt_reads(history: History, kind: str = "") -> NDArray[np.bool_]:
+def select_corrupt_reads(history: History, kind: str = "") -> Booleans:
     """Return which operations returned a corrupt value, of this kind or of any."""
-    # `dictionary` has each distinct error as JSON, hence the leading quote. `items` has an index
-    # into it for each operation. An operation without an error has -1, which selects the appended
-    # False.
-    is_corrupt = [text.startswith(f'"{CORRUPT}{kind}') for text in history.error.dictionary]
-    rows: NDArray[np.bool_] = np.array([*is_corrupt, False])[history.error.items]
-    rows &= history.outcome == OK_CODE
+    is_corrupt = select_errors(history, lambda error: error.startswith(CORRUPT + kind))
+    rows: Booleans = is_corrupt & (history.outcome == OK_CODE)
     return rows
 
 

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.value import Value, from_canonical
+from splitbrain.core.value import Value
 from splitbrain.service.model import Service
 from splitbrain.service.node_events import NodeEvents
 
@@ -60,8 +60,9 @@ def find_partly_read_keys(service: Service, from_ns: int, until_ns: int) -> list
         return []
 
     history = service.history
-    reads = service.is_ok & service.meanings.rows(history, lambda function: function.only_reads)
-    reads &= np.isin(service.key_codes, _list_named_keys(service))
+    reads = service.is_ok & service.is_read
+    # Transactions have no key, and so a negative code. Two of them need not read the same data.
+    reads &= service.key_codes >= 0
     pools = _find_pools(service, reads)
     if not pools:
         return []
@@ -81,17 +82,6 @@ def find_partly_read_keys(service: Service, from_ns: int, until_ns: int) -> list
         if is_compared and len(servers) < len(pool):
             partly_read.append(PartlyReadKey(history.key.value(rows[0]), pool - servers))
     return partly_read
-
-
-def _list_named_keys(service: Service) -> list[int]:
-    """Return the numbers that `service.key_codes` uses for all keys except None.
-
-    Every transaction has the key None, so two of them need not have read the same data.
-    """
-    numbers, rows = np.unique(service.key_codes, return_index=True)
-    keys = service.history.key
-    pairs = zip(numbers.tolist(), rows.tolist(), strict=True)
-    return [number for number, row in pairs if keys.value(row) is not None]
 
 
 def _find_pools(service: Service, reads: Booleans) -> list[Pool]:
@@ -115,15 +105,10 @@ def _find_pools(service: Service, reads: Booleans) -> list[Pool]:
 
 def _count_served_elsewhere(service: Service, reads: Booleans) -> int:
     """Count the reads that another node answered than the one that their client was given."""
-    servers = service.history.node
-    # `servers.items` holds an index into `names` for each operation. It is -1 if no server is
-    # known, which selects the empty name that is appended here.
-    names = np.array([*(str(from_canonical(text)) for text in servers.dictionary), ""])
-    count = 0
-    for node, rows in service.node_masks.items():
-        is_other_server = names != node
-        count += int(is_other_server[servers.items[reads & rows]].sum())
-    return count
+    return sum(
+        int((reads & at_node & ~service.select_served_by([node])).sum())
+        for node, at_node in service.node_masks.items()
+    )
 
 
 def _select_healthy(service: Service) -> Booleans:
@@ -132,12 +117,9 @@ def _select_healthy(service: Service) -> Booleans:
     These are the time before the first fault, the final phase, and each later period without faults
     once the recovery bound has passed in it.
     """
-    is_healthy: Booleans = service.is_final | (
-        service.ended_ns <= service.quiet_periods[0].until_ns
-    )
-    for period in service.quiet_periods[1:]:
-        has_recovered = service.started_ns >= period.from_ns + service.bound_ns
-        is_healthy |= has_recovered & (service.ended_ns <= period.until_ns)
+    due_ns = np.array([period.from_ns + service.bound_ns for period in service.quiet_periods])
+    has_recovered = service.met_no_fault & (service.started_ns >= due_ns[service.period_indexes])
+    is_healthy: Booleans = service.is_final | (service.period_indexes == 0) | has_recovered
     return is_healthy
 
 

@@ -46,7 +46,7 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.rules import Rule
 from splitbrain.service import legacy_outages
 from splitbrain.service.comparison import Comparer
-from splitbrain.service.doubts import ENDED_EARLY, find_doubt, find_doubt_of_share, guess_cause
+from splitbrain.service.doubts import ENDED_EARLY, find_doubt, guess_cause
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.keys import find_key_outages
 from splitbrain.service.kinds import MIN_ATTEMPTS
@@ -96,13 +96,7 @@ class Checklist:
     @cached_property
     def partial_items(self) -> Sequence[Item]:
         """What answers, but fails more often than before the faults."""
-        return [*map(self._judge_share, self.comparer.find_partial_outages())]
-
-    def _judge_share(self, outage: Outage) -> Item:
-        if exemption := find_exemption(self.circumstances, outage):
-            return Item(outage, exemption.rule, exemption.reason)
-        doubt = find_doubt_of_share(self.circumstances, outage)
-        return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
+        return [*map(self._judge, self.comparer.find_partial_outages())]
 
     @property
     def are_failures_scattered(self) -> bool:
@@ -140,9 +134,10 @@ class Checklist:
             return Item(outage, exemption.rule, exemption.reason)
 
         # Once the recovery bound has passed, the system is to blame unless there is a doubt.
-        guess = guess_cause(self.circumstances, outage)
-        if outage.outlasts_bound and not legacy_outages.has_too_few_failures(service, outage):
-            doubt = guess or find_doubt(self.circumstances, outage)
+        # A partial outage is never pending, since its sample is the last.
+        is_due = outage.outlasts_bound and not legacy_outages.has_too_few_failures(service, outage)
+        if is_due or outage.shares is not None:
+            doubt = find_doubt(self.circumstances, outage)
             return Item(outage, Rule.UNPROVED_OUTAGE, doubt) if doubt else Item(outage)
 
         # More retries can still decide. The rule matters if the run ends before they do:
@@ -151,7 +146,8 @@ class Checklist:
         if (was_retried or outage.is_significant) and not legacy_outages.only_warns(
             service, outage
         ):
-            return Item(outage, Rule.UNPROVED_OUTAGE, guess or ENDED_EARLY, is_pending=True)
+            why = guess_cause(self.circumstances, outage) or ENDED_EARLY
+            return Item(outage, Rule.UNPROVED_OUTAGE, why, is_pending=True)
         return Item(outage, Rule.OUTAGE_AT_END, "it was not retried", is_pending=True)
 
     def _list_scopes(self) -> Iterator[tuple[str | None, str | None]]:

@@ -38,7 +38,7 @@ from splitbrain.service.comparison import FALSE_ALARMS
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.kinds import EVEN_SHARE, MIN_ATTEMPTS, PROOF_CHANCE
 from splitbrain.service.model import NEVER, NS, Outage, Service, select_errors
-from splitbrain.service.node_events import find_failed_disks, suggest_restart
+from splitbrain.service.node_events import explain_failed_disks, suggest_restart
 from splitbrain.service.onset import began_with_fault
 
 ENDED_EARLY = "the run could not go on trying for the recovery bound"
@@ -90,13 +90,9 @@ def guess_cause(run: Circumstances, outage: Outage) -> str | None:
     return _DAEMON_EXITED if is_down or (is_before_last_fault and nodes.exited) else None
 
 
-def find_doubt_of_share(run: Circumstances, outage: Outage) -> str | None:
-    """Return why a higher share of failures proves nothing, or None if the system is to blame."""
+def _doubt_share(run: Circumstances, outage: Outage) -> str | None:
+    """Return why a higher share of failures proves nothing, or None."""
     service = run.service
-    if not outage.outlasts_bound:
-        return ENDED_EARLY
-    if doubt := guess_cause(run, outage) or _doubt_failures(service, outage):
-        return doubt
     if outage.chance > FALSE_ALARMS:
         return NO_BASELINE
 
@@ -108,7 +104,7 @@ def find_doubt_of_share(run: Circumstances, outage: Outage) -> str | None:
         )
     if run.has_raised[outage.rows].all():
         return _CLIENT_RAISED
-    return _doubt_origin(run, outage) or _doubt_disks(service)
+    return _doubt_origin(run, outage) or explain_failed_disks(service)
 
 
 def _doubt_origin(run: Circumstances, outage: Outage) -> str | None:
@@ -134,8 +130,7 @@ def _doubt_origin(run: Circumstances, outage: Outage) -> str | None:
 
 def _may_be_taken(service: Service, outage: Outage) -> bool:
     """Return whether no key was ever written twice, and only second writes were refused."""
-    is_write = service.meanings.rows(service.history, lambda function: function.writes)
-    is_write &= service.select(outage.kind, None)
+    is_write = service.is_write & service.select(outage.kind, None)
     taken = service.key_codes[is_write & service.history.took_effect]
     perhaps_taken = np.append(taken, service.key_codes[is_write & service.has_unknown_outcome])
     are_taken = is_write[outage.rows] & np.isin(service.key_codes[outage.rows], perhaps_taken)
@@ -183,8 +178,7 @@ def _has_all_stopped(service: Service, rows: Integers) -> bool:
     # Answers right after healing count only in the final phase, whose haste may have ended them.
     soon_ns = np.where(service.is_final, 0, _SOON_S * service.meter.pace * NS)
     answers = service.is_proper_reply & (service.started_ns >= service.rejoined_ns + soon_ns)
-    is_read = service.meanings.rows(service.history, lambda function: function.only_reads)
-    has_reads = is_read[rows].any() or not is_read.any()
+    has_reads = service.is_read[rows].any() or not service.is_read.any()
     is_of_one_key = np.ptp(service.key_codes[rows]) == 0 < np.ptp(service.key_codes)
     has_stopped = answers[: rows[0]].sum() >= MIN_ATTEMPTS and not answers[rows].any()
     return bool(has_stopped and has_reads and not is_of_one_key)
@@ -197,22 +191,34 @@ def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     (`nodes`), and tests of whether failures may be proper answers (`refusals`).
     """
     service = run.service
+    if not outage.outlasts_bound:
+        return ENDED_EARLY
     if outage.is_stuck_lock:  # a lock is still refused after its confirmed release
-        return _doubt_lock(service, outage)
-    if doubt := _doubt_takeover(run, outage) or _doubt_failures(service, outage):
-        return doubt
+        return guess_cause(run, outage) or _doubt_lock(service, outage)
+    return (
+        guess_cause(run, outage)
+        or _doubt_takeover(run, outage)
+        or _doubt_failures(service, outage)
+        or _doubt_extent(run, outage)
+    )
+
+
+def _doubt_extent(run: Circumstances, outage: Outage) -> str | None:
+    """Return an innocent cause that fits what has failed: a share, a key, a kind or a node."""
+    if outage.shares is not None:
+        return _doubt_share(run, outage)
     if outage.keys is not None:
         return _doubt_key(run, outage)
-    if _may_be_chance(service, outage):
+    if _may_be_chance(run.service, outage):
         return "too few were tried to be sure: raise --rate"
     if outage.node is None:
         return _doubt_kind(run, outage)
-    return _doubt_node(service, outage, outage.node) or _doubt_origin(run, outage)
+    return _doubt_node(run.service, outage, outage.node) or _doubt_origin(run, outage)
 
 
 def _doubt_takeover(run: Circumstances, outage: Outage) -> str | None:
     """Return a doubt if the failing node may be a former primary."""
-    is_of_node = outage.node is not None and outage.keys is None
+    is_of_node = outage.node is not None and outage.keys is None and outage.shares is None
     if not is_of_node or not run.servers.may_have_swapped_parts(outage):
         return None
     if run.servers.still_leads(outage):
@@ -347,7 +353,7 @@ def _doubt_lock(service: Service, outage: Outage) -> str | None:
     lease_s = Facts(service.evidence.facts).lock_lease_s
     if service.had_faults and lease_s is not None and lease_s >= service.bound_s:
         return "a fault may have undone the release: raise recovery_bound_s above lock_lease_s"
-    return _doubt_disks(service)
+    return explain_failed_disks(service)
 
 
 def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
@@ -362,7 +368,7 @@ def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
         return "the key may have been deleted: return `Ok(None)` for such a key"
     if not (service.had_faults or service.is_final_read_outage(outage)):
         return "there was no fault, so the key may be full"
-    return _doubt_origin(run, outage) or _doubt_disks(service)
+    return _doubt_origin(run, outage) or explain_failed_disks(service)
 
 
 def _doubt_errors_of_key(run: Circumstances, outage: Outage) -> str | None:
@@ -388,8 +394,3 @@ def _doubt_errors_of_key(run: Circumstances, outage: Outage) -> str | None:
     if not (have_all_failed and service.outlasts_bound(rows, outage.from_ns)):
         return "not every node answered at once with an error: raise --operation-timeout"
     return None
-
-
-def _doubt_disks(service: Service) -> str | None:
-    """Return a doubt if some node had a disk error, and has not been restarted since."""
-    return suggest_restart(find_failed_disks(service))

@@ -25,7 +25,7 @@ from functools import cache, cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans, CodedColumn, Integers
 from splitbrain.core.effects import MILD_EFFECTS
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facets import KEPT_DOWN
@@ -39,10 +39,11 @@ from splitbrain.core.operation import Function
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.script import FIRST_RECORDED_PROCESS, read_stopped_nodes, read_transcript
-from splitbrain.core.value import Value, from_canonical
+from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service import legacy
 from splitbrain.service.chance import Shares, Tally, estimate_chance_of_outage
+from splitbrain.service.key_failover import find_judged_keys
 from splitbrain.service.kinds import (
     EVEN_SHARE,
     LEAST_SAMPLE,
@@ -341,6 +342,16 @@ class Service:
         return self.meanings.kinds(self.history)
 
     @cached_property
+    def is_read(self) -> Booleans:
+        """The operations that only read."""
+        return self.meanings.rows(self.history, lambda function: function.only_reads)
+
+    @cached_property
+    def is_write(self) -> Booleans:
+        """The operations that may change data."""
+        return self.meanings.rows(self.history, lambda function: function.writes)
+
+    @cached_property
     def key_codes(self) -> Integers:
         """A number for the key of each operation."""
         return self.history.key.codes().items.astype(np.int64)
@@ -359,6 +370,10 @@ class Service:
         indexes = [index for index, node in enumerate(self.node_masks) if node in nodes]
         return np.isin(self.node_indexes, indexes)
 
+    def select_served_by(self, nodes: Collection[str]) -> Booleans:
+        """Return the operations that the history credits to some nodes, whoever sent them."""
+        return _select_texts(self.history.node, nodes.__contains__)
+
     def get_invocation(self, row: int) -> Invocation:
         history = self.history
         f = str(history.f.value(row))
@@ -367,8 +382,12 @@ class Service:
     def list_keys(self, row: int) -> Sequence[Value]:
         """Return the keys that an operation writes, or else those that it reads."""
         operation = self.get_invocation(row)
-        parts = operation.f, operation.key, operation.argument
-        return self.meanings.written_keys(*parts) or self.meanings.keys(*parts)
+        return find_judged_keys(self.meanings, operation.f, operation.key, operation.argument)
+
+    def name_all_keys(self, row: int) -> set[str]:
+        """Return the keys that an operation reads or writes, in canonical form."""
+        operation = self.get_invocation(row)
+        return {*map(canonical, self.meanings.keys(operation.f, operation.key, operation.argument))}
 
     # Which operations were served.
 
@@ -814,8 +833,12 @@ def select_client_bugs(history: History) -> Booleans:
 
 
 def select_errors(history: History, test: Callable[[str], object]) -> Booleans:
-    """Return the operations whose error passes a test. Each distinct text is tested once."""
-    errors = history.error
-    passes_by_code = [bool(test(str(from_canonical(text)))) for text in errors.dictionary]
-    # An operation without an error has the code -1, which selects the appended False.
-    return np.array([*passes_by_code, False])[errors.items]
+    """Return the operations whose error passes a test."""
+    return _select_texts(history.error, test)
+
+
+def _select_texts(column: CodedColumn, test: Callable[[str], object]) -> Booleans:
+    """Return the rows whose text passes a test. Each distinct text is tested once."""
+    passes_by_code = [bool(test(str(from_canonical(text)))) for text in column.dictionary]
+    # A row without a text has the code -1, which selects the appended False.
+    return np.array([*passes_by_code, False])[column.items]

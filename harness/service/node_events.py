@@ -90,24 +90,22 @@ class NodeEvents:
         return nodes
 
 
-def find_failed_disks(service: Service, at_ns: int = NEVER) -> Collection[str]:
-    """Return the nodes that had a disk error before a time, and that no fault restarted since."""
+def explain_failed_disks(service: Service, at_ns: int = NEVER) -> str | None:
+    """Return advice if nodes had a disk error before a time, and no fault restarted them since."""
     healed = [life for life in service.faults if (life.healed_ns or NEVER) <= at_ns]
     nodes: set[str] = set()
     for life in sorted(healed, key=lambda life: life.healed_ns or 0):
         # A fault that ends the process leads to a restart, which clears an earlier disk error. A
         # fault that denies writes causes a new one.
         nodes = (nodes - life.hit(Effect.ENDS_PROCESS)) | life.hit(Effect.DENIES_WRITES)
-    return nodes
+    return suggest_restart(nodes) if nodes else None
 
 
-def suggest_restart(nodes: Collection[str]) -> str | None:
-    """Return advice for nodes that had a disk error, if there are any.
+def suggest_restart(nodes: Collection[str]) -> str:
+    """Return advice for nodes that had a disk error.
 
     `to_restart` is the method by which a system asks the harness to restart some of its daemons.
     """
-    if not nodes:
-        return None
     return (
         f"{', '.join(sorted(nodes))} had a disk error: if the system needs a restart after that "
         "by design, return its daemon from `to_restart`"

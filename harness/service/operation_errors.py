@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from splitbrain.analysis.error_counts import find_top_error
+from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
@@ -16,6 +16,14 @@ def most_frequent_error(history: History, rows: Booleans | Integers) -> tuple[st
     """Return the most frequent error of these operations and its count; None if there is none."""
     error = find_top_error(history, rows)
     return None if error is None else (error.text, error.operation_count)
+
+
+def describe_top_error(history: History, rows: Booleans | Integers, separator: str = "; ") -> str:
+    """Return a clause with the most frequent error of these operations, if they have any."""
+    error = find_top_error(history, rows)
+    if error is None:
+        return ""
+    return f"{separator}{error.operation_count:,} ended with: {error.text[:ERROR_SHOWN]}"
 
 
 def select_undisturbed(history: History, evidence: Evidence) -> Booleans:

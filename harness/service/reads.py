@@ -20,7 +20,6 @@ def count_unread_keys(service: Service) -> tuple[int, int]:
             rows = rows[first_on_key]
         return {canonical(key) for row in rows.tolist() for key in service.list_keys(row)}
 
-    writes = service.meanings.rows(service.history, lambda function: function.writes)
-    written = collect_keys(writes & service.history.took_effect & ~service.is_final)
+    written = collect_keys(service.is_write & service.history.took_effect & ~service.is_final)
     read = collect_keys(service.is_final & (service.started_ns < service.retry_start_ns))
     return len(written - read), len(written)

@@ -112,8 +112,7 @@ class Refusals:
 
         is_kind = service.kind_masks[outage.kind]
         after_setup = service.started_ns >= service.quiet_periods[0].from_ns
-        writes = service.meanings.rows(service.history, lambda function: function.writes)
-        has_other_writes = (writes & ~is_kind & after_setup).any()
+        has_other_writes = (service.is_write & ~is_kind & after_setup).any()
         return not has_other_writes and not self._grants_after_refusal(outage.kind)
 
     def _grants_after_refusal(self, kind: str) -> bool:
@@ -135,7 +134,7 @@ class Refusals:
         """The refused reads, unless the client reports a missing key as an empty result."""
         service = self._service
         history = service.history
-        is_read = service.meanings.rows(history, lambda function: function.only_reads)
+        is_read = service.is_read
         is_refused_read: Booleans = is_read & (history.outcome == FAIL_CODE)
         results = map(history.result.value, np.flatnonzero(is_read & service.is_ok).tolist())
         if is_refused_read.any() and any(result in (None, []) for result in results):
@@ -155,7 +154,7 @@ class Refusals:
         service = self._service
         history = service.history
         is_removal = service.meanings.rows(history, _is_declared_removal)
-        is_write = service.meanings.rows(history, lambda function: function.writes) & ~is_removal
+        is_write = service.is_write & ~is_removal
         # A removal with an unknown outcome may take effect at any time.
         applied_by_ns = np.where(service.has_unknown_outcome, NEVER, service.ended_ns)
         may_have_removed = is_removal & (history.took_effect | service.has_unknown_outcome)
@@ -177,8 +176,9 @@ class Refusals:
         if not (service.meanings[str(outage.kind)].only_reads and is_fail[outage.rows].all()):
             return False
 
-        is_write = service.meanings.rows(service.history, lambda function: function.writes)
-        writes = is_write & ~is_fail & (service.key_codes == service.key_codes[outage.rows[0]])
+        writes = (
+            service.is_write & ~is_fail & (service.key_codes == service.key_codes[outage.rows[0]])
+        )
         return any(
             function.removes and (function.is_declared or not is_kind[writes.argmax()])
             for kind, is_kind in service.kind_masks.items()

@@ -49,8 +49,7 @@ class Servers:
         Kinds are similar if both only read, or both do not. A rare kind needs the wider baselines.
         """
         service = self._service
-        only_reads = service.meanings[kind].only_reads
-        is_similar = service.meanings.rows(service.history, lambda f: f.only_reads == only_reads)
+        is_similar = service.is_read == service.meanings[kind].only_reads
         selections = (service.kind_masks[kind], is_similar, service.has_ended)
         return [np.flatnonzero(selected & service.is_before_faults) for selected in selections]
 

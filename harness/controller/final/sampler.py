@@ -77,8 +77,11 @@ class Sampler:
     def may_precede_reads(self) -> bool:
         """Whether the load has written so much since healing that more of it hides nothing new."""
         service = self._service
-        writes = service.meanings.rows(service.history, lambda function: function.writes)
-        recent = writes & service.history.took_effect & (service.started_ns >= service.healed_ns)
+        recent = (
+            service.is_write
+            & service.history.took_effect
+            & (service.started_ns >= service.healed_ns)
+        )
         is_safe = recent.sum() >= LEAST_SAMPLE and not service.has_restarted_daemon
         is_old_plan = legacy.reads_before_sample(self.experiment.plan)
         return self._is_load_due and is_safe and not is_old_plan
