@@ -18,6 +18,7 @@ from splitbrain.checkers.every_run.exit_reports import LogMatch, join_by_exit
 from splitbrain.checkers.every_run.log_excuses import Excuser
 from splitbrain.checkers.every_run.log_joining import join_by_crash
 from splitbrain.checkers.every_run.log_patterns import (
+    DEFECT_EXIT_MARKS,
     MESSAGE_LINES,
     PATTERNS,
     SURVIVABLE,
@@ -53,7 +54,7 @@ class LogScan:
     ) -> None:
         self._log = log
         self._patterns = patterns
-        self._excuser = Excuser(log, patterns, injected_errors)
+        self.excuser = Excuser(log, patterns, injected_errors)
         self._has_died = has_daemon_died(log, evidence)
         self._has_served = _has_served(evidence)
         self._are_exits_logged = evidence.expected is not None and evidence.expected.marks_exits
@@ -61,36 +62,54 @@ class LogScan:
             regex for regex in patterns.searched if PATTERNS.get(regex.pattern) not in SURVIVABLE
         ]
 
-    @property
-    def excuses(self) -> dict[Rule, str]:
-        """For each rule, a quote of the first line that it excused in `find_matches`."""
-        return self._excuser.excuses
-
     def find_matches(self) -> Sequence[LogMatch]:
         """Return one match for each crash or survived stack trace that nothing excuses."""
         matches = [self._build_match(report) for report in self._find_unexcused_reports()]
         # Only now are all excused exits known. Drop the lines that merely announce one of them.
-        unexplained = (
-            match for match in matches if not self._excuser.excused_exits.explains(match)
-        )
+        unexplained = (match for match in matches if not self.excuser.excused_exits.explains(match))
         return join_by_exit([*join_by_crash(unexplained)], self._patterns.alarming)
+
+    def find_silent_crashes(self, matches: Sequence[LogMatch]) -> Iterator[LogMatch]:
+        """Yield the exits by a signal such as SIGSEGV about which the daemon logged nothing."""
+        # `DEFECT_EXIT_MARKS` maps the exit statuses of SIGSEGV and SIGFPE to the text that
+        # splitbrain appends to the log after such an exit. A search for it is quick.
+        marks = DEFECT_EXIT_MARKS.values()
+        if not any(mark in piece for piece in self._log.pieces() for mark in marks):
+            return
+
+        # Skip the exits that follow a crash report, so that no crash is counted twice.
+        reported = {match.next_exit for match in matches if not match.is_survived}
+        for ending in self._exits:
+            mark = DEFECT_EXIT_MARKS.get(ending.status or 0)
+            if mark and ending not in reported and not self._patterns.is_ordinary([mark]):
+                yield LogMatch(
+                    log=self._log,
+                    line=ending.line,
+                    text=mark,
+                    pattern=mark,
+                    is_survived=False,
+                    crash=ending.last_words,
+                    last_line=ending.line,
+                    next_exit=ending,
+                    led_to_exit=True,
+                    led_to_final_exit=self._has_died and ending is self._exits[-1],
+                )
 
     @cached_property
     def _exits(self) -> Sequence[Exit]:
         return find_all_exits(self._log, has_died=self._has_died)
 
     def _find_unexcused_reports(self) -> Iterator[Report]:
-        excuser = self._excuser
-        for hit in search_log(self._log, [*self._patterns.searched, *excuser.extra_patterns]):
-            if excuser.is_already_excused(hit):
+        for hit in search_log(self._log, [*self._patterns.searched, *self.excuser.extra_patterns]):
+            if self.excuser.is_already_excused(hit):
                 continue
             if hit.pattern == DISK_ERRORS:
                 # This is no crash. It was searched for only because it may excuse later lines.
-                excuser.note_disk_error(hit)
+                self.excuser.note_disk_error(hit)
                 continue
 
             report = read_report(hit, self._exits)
-            if not excuser.try_to_excuse(report):
+            if not self.excuser.try_to_excuse(report):
                 yield report
 
     def _build_match(self, report: Report) -> LogMatch:

@@ -10,10 +10,8 @@ accepted findings may still use.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
-from dataclasses import replace
-from typing import NamedTuple
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import TypeAlias
 
 from splitbrain.checkers.every_run.crash_times import (
     bracket_line_time,
@@ -32,59 +30,52 @@ ANOMALY_LIMIT = 20
 out, unless its daemon stayed down."""
 WARNING_LIMIT = 3
 
-
-class _Identity(NamedTuple):
-    """What two matches have in common if one is a repetition of the other."""
-
-    node: str
-    daemon: str
-    signature: str
-    is_survived: bool
+Repetitions: TypeAlias = Sequence[LogMatch]
+"""The matches of one crash or stack trace. Only the first is reported."""
 
 
-class CrashTally:
-    """Keeps the first match of each crash or stack trace of a daemon, and counts repetitions."""
-
-    def __init__(self) -> None:
-        self.counts = Counter[_Identity]()
-        self._first_matches: dict[_Identity, LogMatch] = {}
-
-    def add(self, match: LogMatch) -> None:
-        """Count a match, and merge what it shows into the first match of the same crash."""
-        log = match.log
-        identity = _Identity(log.node, log.daemon, match.crash.signature, match.is_survived)
-        first = self._first_matches.setdefault(identity, match)
-        signatures = dict.fromkeys(first.other_signatures + match.other_signatures)
-        # `led_to_final_exit` means that the daemon stayed down afterwards. Only the first match is
-        # reported, so it takes this mark from a later one.
-        self._first_matches[identity] = replace(
-            first,
-            led_to_final_exit=first.led_to_final_exit or match.led_to_final_exit,
-            other_signatures=tuple(signatures),
-        )
-        self.counts[identity] += 1
-
-    def build_anomalies(self, evidence: Evidence) -> list[Anomaly]:
-        anomalies: list[Anomaly] = []
-        reported_signatures: set[str] = set()
-        for identity, match in self._first_matches.items():
-            if match.is_survived:
-                continue
-            is_new = identity.signature not in reported_signatures
-            if is_new or match.led_to_final_exit or len(anomalies) < ANOMALY_LIMIT:
-                anomalies.append(_build_anomaly(match, self.counts[identity], evidence))
-                reported_signatures.add(identity.signature)
-        return anomalies
-
-    def describe_survived_traces(self, evidence: Evidence) -> Iterator[str]:
-        survived = [identity for identity in self.counts if identity.is_survived]
-        for identity in survived[:WARNING_LIMIT]:
-            yield _format_warning(self._first_matches[identity], self.counts[identity], evidence)
+def group_repetitions(matches: Iterable[LogMatch]) -> Sequence[Repetitions]:
+    """Group the matches that are the same crash, or the same stack trace, of one daemon."""
+    groups: dict[Hashable, list[LogMatch]] = {}
+    for match in matches:
+        identity = match.log.node, match.log.daemon, match.crash.signature, match.is_survived
+        groups.setdefault(identity, []).append(match)
+    return [*groups.values()]
 
 
-def _build_anomaly(match: LogMatch, count: int, evidence: Evidence) -> Anomaly:
+def build_anomalies(groups: Sequence[Repetitions], evidence: Evidence) -> list[Anomaly]:
+    """Return an anomaly for each crash, within `ANOMALY_LIMIT`."""
+    anomalies: list[Anomaly] = []
+    reported_signatures: set[str] = set()
+    for matches in groups:
+        first = matches[0]
+        is_new = first.crash.signature not in reported_signatures
+        is_wanted = is_new or _stays_down(matches) or len(anomalies) < ANOMALY_LIMIT
+        if is_wanted and not first.is_survived:
+            anomalies.append(_build_anomaly(matches, evidence))
+            reported_signatures.add(first.crash.signature)
+    return anomalies
+
+
+def describe_survived_traces(groups: Sequence[Repetitions], evidence: Evidence) -> Iterator[str]:
+    """Yield a warning for each of the first stack traces after which a daemon went on."""
+    survived = [matches for matches in groups if matches[0].is_survived]
+    for matches in survived[:WARNING_LIMIT]:
+        first = matches[0]
+        what = "a stack trace without a crash"
+        if first.next_exit is not None:
+            what = f"a stack trace {first.next_exit.line - first.last_line} lines before an exit"
+        yield f"{what}: {_build_anomaly(matches, evidence).explanation}"
+
+
+def _stays_down(matches: Repetitions) -> bool:
+    return any(match.led_to_final_exit for match in matches)
+
+
+def _build_anomaly(matches: Repetitions, evidence: Evidence) -> Anomaly:
+    match = matches[0]
     log = match.log
-    more = f" ({count} lines like it)" if count > 1 else ""
+    more = f" ({len(matches)} lines like it)" if len(matches) > 1 else ""
     # `next_exit` is the daemon's first exit from this line on, which may have had another cause.
     caused_exit = match.next_exit if match.led_to_exit else None
     when = describe_crash_time(evidence, log, match.line, caused_exit)
@@ -102,12 +93,12 @@ def _build_anomaly(match: LogMatch, count: int, evidence: Evidence) -> Anomaly:
         between = bracket_line_time(evidence, log, match.line)
         if between != (None, None):
             details["between_ns"] = [*between]
-    if match.led_to_final_exit:
+    if _stays_down(matches):
         details["stays_down"] = True
     if match.crash.former_signature is not None:
         details[FORMER_SIGNATURE] = match.crash.former_signature
-    if match.other_signatures:
-        details[OTHER_SIGNATURES] = [*match.other_signatures]
+    if others := [signature for one in matches for signature in one.other_signatures]:
+        details[OTHER_SIGNATURES] = [*dict.fromkeys(others)]
     return Anomaly(
         name="crash-in-log",
         explanation=(
@@ -117,10 +108,3 @@ def _build_anomaly(match: LogMatch, count: int, evidence: Evidence) -> Anomaly:
         evidence=(details,),
         signature=match.crash.signature,
     )
-
-
-def _format_warning(match: LogMatch, count: int, evidence: Evidence) -> str:
-    what = "a stack trace without a crash"
-    if match.next_exit is not None:
-        what = f"a stack trace {match.next_exit.line - match.last_line} lines before an exit"
-    return f"{what}: {_build_anomaly(match, count, evidence).explanation}"

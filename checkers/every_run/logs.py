@@ -22,15 +22,15 @@ A log goes through these steps:
 2. `LogScan` reads the report at each hit, and either excuses it or makes it a `LogMatch`.
 3. `join_by_crash` and `join_by_exit` merge the matches that are about the same crash.
 4. `join_across_logs` merges them with those in the daemon's other logs.
-5. `CrashTally` counts the repetitions of each crash, and `Logs.check` builds the verdict.
+5. `group_repetitions` collects those of each crash, and `Logs.check` builds the verdict.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.every_run.crash_reports import Crash
-from splitbrain.checkers.every_run.daemon_exits import describe_unnoticed_exits, find_exits
+from splitbrain.checkers.every_run.daemon_exits import describe_unnoticed_exits
 from splitbrain.checkers.every_run.daemon_logs import join_across_logs
 from splitbrain.checkers.every_run.damage_reports import describe_damage, find_damage_in_log
 from splitbrain.checkers.every_run.exit_reports import ABORT, ABORT_LINES, DEFECT, LogMatch
@@ -38,7 +38,6 @@ from splitbrain.checkers.every_run.expected_exits import blank_expected_exits
 from splitbrain.checkers.every_run.log_excuses import list_injected_errors
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
 from splitbrain.checkers.every_run.log_patterns import (
-    DEFECT_EXIT_MARKS,
     MESSAGE_LINES,
     PATTERNS,
     SURVIVABLE,
@@ -47,9 +46,15 @@ from splitbrain.checkers.every_run.log_patterns import (
     compile_pattern,
 )
 from splitbrain.checkers.every_run.log_report import quote_line
-from splitbrain.checkers.every_run.log_scan import LogScan, has_daemon_died
+from splitbrain.checkers.every_run.log_scan import LogScan
 from splitbrain.checkers.every_run.log_search import TRACEBACK_LINES
-from splitbrain.checkers.every_run.log_tally import ANOMALY_LIMIT, WARNING_LIMIT, CrashTally
+from splitbrain.checkers.every_run.log_tally import (
+    ANOMALY_LIMIT,
+    WARNING_LIMIT,
+    build_anomalies,
+    describe_survived_traces,
+    group_repetitions,
+)
 from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives
@@ -125,15 +130,13 @@ class Logs(Checker):
         for log in logs:
             scan = LogScan(log, evidence, self._patterns, list_injected_errors(log, lives))
             matches = scan.find_matches()
-            excuses += scan.excuses.items()
+            excuses += scan.excuser.excuses.items()
             all_matches += matches
-            all_matches += self._find_silent_crashes(log, matches, evidence)
+            if self._parameters["patterns"] is None:  # else the user has replaced the built-in ones
+                all_matches += scan.find_silent_crashes(matches)
 
-        tally = CrashTally()
-        for match in join_across_logs(all_matches, evidence, self._patterns.alarming):
-            tally.add(match)
-
-        anomalies = tally.build_anomalies(evidence)
+        groups = group_repetitions(join_across_logs(all_matches, evidence, self._patterns.alarming))
+        anomalies = build_anomalies(groups, evidence)
         verdict = Verdict(
             status=Status.INVALID if anomalies else Status.VALID,
             anomalies=tuple(anomalies),
@@ -145,7 +148,7 @@ class Logs(Checker):
             stats={
                 "logs": len(logs),
                 "characters": sum(len(piece) for log in logs for piece in log.pieces()),
-                "matches": tally.counts.total(),
+                "matches": sum(map(len, groups)),
             },
             # Logs without a crash prove nothing, so they must not make a run valid, unless
             # it has no workload. Its report says that no history was checked.
@@ -169,7 +172,7 @@ class Logs(Checker):
         verdict = self._add_damage_reports(verdict, uncrashed, lives)
         unnoticed_exits = describe_unnoticed_exits(uncrashed, evidence)
         verdict = Rule.RESTARTED_DAEMON.apply(verdict, *unnoticed_exits)
-        return Rule.SURVIVED_TRACE.apply(verdict, *tally.describe_survived_traces(evidence))
+        return Rule.SURVIVED_TRACE.apply(verdict, *describe_survived_traces(groups, evidence))
 
     def _add_damage_reports(
         self, verdict: Verdict, logs: Sequence[Log], lives: Sequence[FaultLife]
@@ -190,42 +193,6 @@ class Logs(Checker):
         matches = LogScan(log, evidence, self._patterns, injected_errors=()).find_matches()
         final = [match.crash for match in matches if match.led_to_final_exit]
         return final[0] if final else None
-
-    def _find_silent_crashes(
-        self, log: Log, matches: Sequence[LogMatch], evidence: Evidence
-    ) -> Iterator[LogMatch]:
-        """Yield the exits by a signal such as SIGSEGV about which the daemon logged nothing."""
-        # `DEFECT_EXIT_MARKS` maps the exit statuses of SIGSEGV and SIGFPE to the text that
-        # splitbrain appends to the log after such an exit.
-        has_mark = any(
-            mark in piece for piece in log.pieces() for mark in DEFECT_EXIT_MARKS.values()
-        )
-        if not has_mark or self._parameters["patterns"] is not None:
-            return  # there is no such exit, or the user has replaced the built-in patterns
-
-        # Skip the exits that follow a crash report, so that no crash is counted twice.
-        has_died = has_daemon_died(log, evidence)
-        exits = find_exits(log, has_died=has_died)
-        reported_lines = {
-            match.next_exit.line for match in matches if match.next_exit and not match.is_survived
-        }
-        for ending in exits:
-            mark = DEFECT_EXIT_MARKS.get(ending.status or 0)
-            if mark is None or ending.line in reported_lines:
-                continue
-            if not self._patterns.is_ordinary([mark]):
-                yield LogMatch(
-                    log=log,
-                    line=ending.line,
-                    text=mark,
-                    pattern=mark,
-                    is_survived=False,
-                    crash=ending.last_words,
-                    last_line=ending.line,
-                    next_exit=ending,
-                    led_to_exit=True,
-                    led_to_final_exit=has_died and ending is exits[-1],
-                )
 
 
 def _never_started(evidence: Evidence) -> bool:
