@@ -66,32 +66,6 @@ class _Accesses:
     """Whether the access was acknowledged and changed its key."""
 
 
-@dataclass(frozen=True, slots=True)
-class _KeyTimes:
-    """When each key was written and read. The arrays map key numbers to indexes in the journal."""
-
-    first_write_end: Integers
-    last_write_end: Integers
-    last_read_start: Integers
-
-    @classmethod
-    def measure(
-        cls, history: History, accesses: _Accesses, key_by_access: Integers, key_count: int
-    ) -> _KeyTimes:
-        written_keys = key_by_access[accesses.is_write]
-        write_ends = history.complete_index[accesses.row][accesses.is_write]
-        first_write_end = np.full(key_count, OPEN)
-        np.minimum.at(first_write_end, written_keys, write_ends)
-        last_write_end = np.full(key_count, _BEFORE_ALL)
-        np.maximum.at(last_write_end, written_keys, write_ends)
-
-        read_keys = key_by_access[accesses.is_read]
-        read_starts = history.invoke_index[accesses.row][accesses.is_read]
-        last_read_start = np.full(key_count, _BEFORE_ALL)
-        np.maximum.at(last_read_start, read_keys, read_starts)
-        return cls(first_write_end, last_write_end, last_read_start)
-
-
 def add_read_back(
     verdict: Verdict, history: History, evidence: Evidence, *, load: Booleans, during: Booleans
 ) -> Verdict:
@@ -104,17 +78,22 @@ def add_read_back(
         return verdict
 
     key_by_access, key_count = number_column(accesses.key)
-    times = _KeyTimes.measure(history, accesses, key_by_access, key_count)
-    is_key_written = times.last_write_end > _BEFORE_ALL
-    is_key_read_back = is_key_written & (times.last_read_start > times.last_write_end)
+    written_keys = key_by_access[accesses.is_write]
+    write_ends = history.complete_index[accesses.row][accesses.is_write]
+    read_keys = key_by_access[accesses.is_read]
+    read_starts = history.invoke_index[accesses.row][accesses.is_read]
+
+    last_write_end = _find_by_key(np.maximum, written_keys, write_ends, key_count)
+    last_read_start = _find_by_key(np.maximum, read_keys, read_starts, key_count)
+    is_key_written = last_write_end > _BEFORE_ALL
+    is_key_read_back = is_key_written & (last_read_start > last_write_end)
     figures: dict[str, Value] = {
         "keys_written": int(is_key_written.sum()),
         "keys_read_back": int(is_key_read_back.sum()),
     }
     if during.any():
-        read_keys = key_by_access[accesses.is_read]
-        read_starts = history.invoke_index[accesses.row][accesses.is_read]
-        could_be_stale = read_starts > times.first_write_end[read_keys]
+        first_write_end = _find_by_key(np.minimum, written_keys, write_ends, key_count)
+        could_be_stale = read_starts > first_write_end[read_keys]
         is_during_fault = during[accesses.row][accesses.is_read]
         figures["reads_of_writes_during_faults"] = int((could_be_stale & is_during_fault).sum())
     verdict = replace(verdict, stats={**verdict.stats, **figures})
@@ -127,6 +106,13 @@ def add_read_back(
     checkers = evidence.expected.checkers if evidence.expected else ()
     needs_reads = not _CHECKERS_OF_READS.isdisjoint(checkers)
     return (Rule.UNREAD_WRITES if needs_reads else Rule.UNCONFIRMED_WRITES).apply(verdict, why)
+
+
+def _find_by_key(reduce: np.ufunc, keys: Integers, indexes: Integers, key_count: int) -> Integers:
+    """Return for each key number the first (`np.minimum`) or last of its indexes in the journal."""
+    by_key = np.full(key_count, OPEN if reduce is np.minimum else _BEFORE_ALL)
+    reduce.at(by_key, keys, indexes)
+    return by_key
 
 
 def _list_accesses(history: History, meanings: Meanings) -> _Accesses | None:

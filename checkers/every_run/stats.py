@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -69,7 +69,7 @@ class Stats(HistoryChecker):
         if not len(history):
             return _judge_empty_history(evidence)
 
-        run = _RunParts.split(history, evidence)
+        run = _RunParts(history, evidence)
         # Availability and degradation under faults are not measured if a test has its own clients,
         # because their operations may succeed without the system.
         measures_impact = bool(run.faults) and not Facts(evidence.facts).has_own_clients
@@ -116,46 +116,32 @@ class Stats(HistoryChecker):
             yield _record_too_few(where, count_after, self.floor_after)
 
 
-class _RunParts(NamedTuple):
+class _RunParts:
     """The phases and faults of a run, and a mask of the operations in each."""
 
-    main: Span | None
-    """The phase of the load; None if it never began, or if the history comes from a file."""
-    final: Span | None
-    faults: Sequence[FaultLife]
-    """The faults that took hold."""
-    in_load: Booleans
-    in_final: Booleans
-    in_retries: Booleans
-    under_fault: Booleans
-
-    @classmethod
-    def split(cls, history: History, evidence: Evidence) -> _RunParts:
+    def __init__(self, history: History, evidence: Evidence) -> None:
         spans = dict(_list_phase_spans(evidence.phases or ()))
 
         def select_phase(name: str) -> Booleans:
             return _select_within(history, [spans[name]] if name in spans else [])
 
-        faults = [life for life in fault_lives(evidence.faults) if life.took_hold]
+        self.main = spans.get("main")
+        """The phase of the load; None if it never began, or if the history comes from a file."""
+        self.final = spans.get("final")
+        self.in_load = select_phase("main")
+        self.in_final = select_phase("final")
+        self.in_retries = select_phase("retry")
+        self.faults = [life for life in fault_lives(evidence.faults) if life.took_hold]
+        """The faults that took hold."""
         # A success shows service during a fault only if it lies entirely in that time. A failure
         # need only overlap it.
-        under_fault = np.where(
+        self.under_fault: Booleans = np.where(
             history.outcome == OK_CODE,
-            during_faults(history, faults, entirely=True),
-            during_faults(history, faults),
+            during_faults(history, self.faults, entirely=True),
+            during_faults(history, self.faults),
         )
-        in_load = select_phase("main")
-        if "main" in spans:
-            under_fault &= in_load
-        return cls(
-            main=spans.get("main"),
-            final=spans.get("final"),
-            faults=faults,
-            in_load=in_load,
-            in_final=select_phase("final"),
-            in_retries=select_phase("retry"),
-            under_fault=under_fault,
-        )
+        if self.main is not None:
+            self.under_fault &= self.in_load
 
 
 def _judge_empty_history(evidence: Evidence) -> Verdict:
@@ -177,8 +163,8 @@ def _compute_stats(
 ) -> dict[str, Value]:
     load_figures = _measure_main_phase(history, evidence, run.main)
     availability = None
-    if measures_impact:
-        availability = _measure_availability(history.outcome == OK_CODE, run.under_fault)
+    if measures_impact and run.under_fault.any():
+        availability = round(float((history.outcome[run.under_fault] == OK_CODE).mean()), 4)
 
     stats: dict[str, Value] = {
         "operations": len(history),
@@ -336,11 +322,6 @@ def _count_outcomes(codes: NDArray[np.int8]) -> Value:
 
 def _count_outcomes_by_f(history: History) -> Value:
     return {f: _count_outcomes(history.outcome[history.is_f(f)]) for f in sorted(history.functions)}
-
-
-def _measure_availability(ok: Booleans, during: Booleans) -> float | None:
-    tried = int(during.sum())
-    return round(int((ok & during).sum()) / tried, 4) if tried else None
 
 
 def _measure_main_phase(

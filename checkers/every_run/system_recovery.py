@@ -25,7 +25,7 @@ also removes the anomalies. The arrays of `Service` have one element for each ro
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -61,7 +61,7 @@ def judge_system(service: Service, *, is_default_bound: bool) -> Verdict:
     if not service.had_faults and service.evidence.phase_start_ns("main") is None:
         return Rule.UNPROVED_OUTAGE.apply(valid(), "the main phase never began")
 
-    attempts = _AttemptsAfterHealing.measure(service)
+    attempts = _AttemptsAfterHealing(service)
     stats: dict[str, Value] = {
         "bound_s": service.bound_ns / NS,
         "recovery_s": None if attempts.recovery_s is None else round(attempts.recovery_s, 3),
@@ -87,22 +87,10 @@ def judge_system(service: Service, *, is_default_bound: bool) -> Verdict:
     return Rule.UNPROVED_OUTAGE.apply(verdict, *reasons)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class _AttemptsAfterHealing:
     """What became of the operations after healing."""
 
-    recovery_s: float | None
-    """How long the first success took; None if there was none."""
-    early_failures: Integers
-    """The rows that were invoked within the bound, and did not succeed."""
-    late_failures: Integers
-    """The rows that were invoked after the bound, and did not succeed."""
-    was_tried_throughout_bound: bool
-    is_down_after_bound: bool
-    """Whether enough operations were tried after the bound, and none of them succeeded."""
-
-    @classmethod
-    def measure(cls, service: Service) -> _AttemptsAfterHealing:
+    def __init__(self, service: Service) -> None:
         started_ns = service.started_ns
         ended_ns = service.ended_ns
         healed_ns = service.healed_ns
@@ -110,27 +98,27 @@ class _AttemptsAfterHealing:
 
         is_success = service.is_ok & service.has_ended & (ended_ns >= healed_ns)
         first_success_ns = int(ended_ns[is_success].min()) if is_success.any() else None
+        self.recovery_s = None if first_success_ns is None else (first_success_ns - healed_ns) / NS
+        """How long the first success took; None if there was none."""
+
         # The retries at the end of a run go only to what is failing, so they are left out.
         is_failure = ~service.is_ok & service.has_ended & (started_ns < service.retry_start_ns)
         is_late = started_ns >= deadline_ns
-        early_failures = np.flatnonzero(is_failure & (started_ns >= healed_ns) & ~is_late)
-        late_failures = np.flatnonzero(is_failure & is_late)
+        self.early_failures = np.flatnonzero(is_failure & (started_ns >= healed_ns) & ~is_late)
+        """The rows that were invoked within the bound, and did not succeed."""
+        self.late_failures = np.flatnonzero(is_failure & is_late)
+        """The rows that were invoked after the bound, and did not succeed."""
+        self.is_down_after_bound = (
+            len(self.late_failures) >= MIN_ATTEMPTS and not (is_late & is_success).any()
+        )
+        """Whether enough operations were tried after the bound, and none of them succeeded."""
 
-        was_tried_throughout = _cover_whole_bound(service, early_failures)
+        self.was_tried_throughout_bound = _cover_whole_bound(service, self.early_failures)
         if first_success_ns is not None and service.final_start_ns < deadline_ns:
             # Final reads come in rounds, so the system may have recovered in time between two of
             # them. Only a failure between the deadline and the first success rules that out.
             is_between = (ended_ns >= deadline_ns) & (ended_ns <= first_success_ns)
-            if not (is_failure & is_between).any():
-                was_tried_throughout = False
-        return cls(
-            recovery_s=None if first_success_ns is None else (first_success_ns - healed_ns) / NS,
-            early_failures=early_failures,
-            late_failures=late_failures,
-            was_tried_throughout_bound=was_tried_throughout,
-            is_down_after_bound=len(late_failures) >= MIN_ATTEMPTS
-            and not (is_late & is_success).any(),
-        )
+            self.was_tried_throughout_bound &= bool((is_failure & is_between).any())
 
 
 def _cover_whole_bound(service: Service, rows: Integers) -> bool:
