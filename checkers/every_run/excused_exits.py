@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
@@ -28,6 +29,9 @@ from splitbrain.checkers.every_run.exit_reports import (
     LogMatch,
     has_exit_marker,
 )
+from splitbrain.checkers.every_run.log_patterns import MESSAGE_LINES, is_panic_with_earlier_message
+from splitbrain.checkers.every_run.log_report import Report
+from splitbrain.checkers.every_run.log_search import Hit
 
 _REASON_LINES = 12
 """A heading such as "BOOT FAILED" may come this many lines before the error that it is about."""
@@ -54,21 +58,32 @@ class ExcusedExits:
     alarming: Collection[str]
     """The patterns of the system's own fatal messages."""
     _disk_error_lines: list[int] = field(default_factory=list)
+    _recent_disk_errors: deque[str] = field(default_factory=lambda: deque(maxlen=MESSAGE_LINES))
+    """The texts of the latest ones. A panic of Go may repeat the message of one."""
     _fatal_lines: list[_FatalLine] = field(default_factory=list)
 
-    def add_disk_error(self, line: int) -> None:
+    def add_disk_error(self, hit: Hit) -> None:
         """Record a line with an injected error. Lines must be added in order."""
-        self._disk_error_lines.append(line)
+        self._disk_error_lines.append(hit.line_number)
+        self._recent_disk_errors.append(hit.text)
 
-    def add_excused_line(
-        self, line: int, text: str, next_exit: Exit | None, *, led_to_exit: bool
-    ) -> None:
-        """Record a line that a disk error has excused."""
-        # An excused line counts like a disk error, so it can in turn excuse the lines after it.
-        self.add_disk_error(line)
-        is_abort = re.search(ABORT, text) is not None
-        if is_abort or led_to_exit:
-            self._fatal_lines.append(_FatalLine(line, next_exit, is_abort))
+    def add_excused_report(self, report: Report) -> None:
+        """Record a report that a disk error has excused."""
+        # Its line counts like a disk error, so it can in turn excuse the lines after it.
+        self.add_disk_error(report.hit)
+        is_abort = re.search(ABORT, report.hit.text) is not None
+        if is_abort or report.led_to_exit:
+            self._fatal_lines.append(_FatalLine(report.hit.line_number, report.next_exit, is_abort))
+
+    def is_deliberate_exit(self, hit: Hit) -> bool:
+        """Return whether a line shows the daemon giving up, a few lines after a disk error."""
+        if not self._follows_disk_error(hit.line_number) or hit.names_defect:
+            return False
+        return (
+            hit.pattern in self.alarming
+            or re.search(ABORT, hit.text) is not None
+            or is_panic_with_earlier_message(hit.text, self._recent_disk_errors)
+        )
 
     def explains(self, match: LogMatch) -> bool:
         """Return whether a line only announces one of these exits.
@@ -81,13 +96,13 @@ class ExcusedExits:
             return False
         if match.pattern in self.alarming:
             # The disk error may also be named a few lines after the message.
-            return self.follows_disk_error(match.line + _REASON_LINES)
+            return self._follows_disk_error(match.line + _REASON_LINES)
 
         has_aborted = any(excused.is_abort for excused in nearby_exits)
         is_assertion = _ASSERTION.search(match.text) is not None
-        return has_aborted and is_assertion and self.follows_disk_error(match.line)
+        return has_aborted and is_assertion and self._follows_disk_error(match.line)
 
-    def follows_disk_error(self, line: int) -> bool:
+    def _follows_disk_error(self, line: int) -> bool:
         """Return whether a line comes soon after a disk error or an excused line."""
         earlier_count = bisect_right(self._disk_error_lines, line)
         return earlier_count > 0 and line - self._disk_error_lines[earlier_count - 1] < ABORT_LINES

@@ -17,11 +17,9 @@ The last depends on earlier lines, so the hits must be passed in the order of th
 from __future__ import annotations
 
 import re
-from collections import deque
 from collections.abc import Sequence
 
 from splitbrain.checkers.every_run.excused_exits import ExcusedExits
-from splitbrain.checkers.every_run.exit_reports import ABORT
 from splitbrain.checkers.every_run.log_patterns import (
     DEFECT_REGEX,
     MESSAGE_LINES,
@@ -31,7 +29,6 @@ from splitbrain.checkers.every_run.log_patterns import (
     Regex,
     compile_pattern,
     is_built_in,
-    is_panic_with_earlier_message,
     matches_any,
 )
 from splitbrain.checkers.every_run.log_report import Report, quote_line, summarise_traceback
@@ -54,7 +51,6 @@ _CLIENT_LEFT = re.compile(r": (?:BrokenPipe|ConnectionReset|ConnectionAborted)Er
 _DISK_ERROR_REGEX = compile_pattern(DISK_ERRORS)
 _DAMAGE_ERROR_REGEX = compile_pattern(DAMAGE_ERRORS)
 _NETWORK_ERROR_REGEX = compile_pattern(NETWORK_ERRORS)
-_ABORT_REGEX = compile_pattern(ABORT)
 
 
 def list_injected_errors(log: Log, lives: Sequence[FaultLife]) -> Sequence[Regex]:
@@ -86,18 +82,11 @@ class Excuser:
         self.excused_exits = ExcusedExits(alarming=patterns.alarming)
         """Where the disk errors are, and which exits they explain. After the scan, the checker uses
         this to drop further lines that only announce one of these exits."""
-        self._recent_disk_errors: deque[str] = deque(maxlen=MESSAGE_LINES)
-        """The latest lines about disk errors. A panic of Go may repeat the message of one."""
 
     @property
     def extra_patterns(self) -> list[Regex]:
-        """The patterns for lines that are no crashes, but must be passed to `note_disk_error`."""
+        """The patterns for lines that are no crashes, but must be added to `excused_exits`."""
         return [_DISK_ERROR_REGEX] if self._has_disk_fault else []
-
-    def note_disk_error(self, hit: Hit) -> None:
-        """Remember a disk error, since it may excuse later lines."""
-        self.excused_exits.add_disk_error(hit.line_number)
-        self._recent_disk_errors.append(hit.text)
 
     def is_already_excused(self, hit: Hit) -> bool:
         """Return whether a hit lies inside an excused stack trace, and names no defect."""
@@ -111,7 +100,7 @@ class Excuser:
             self._excuse_by_disk_fault(report)
         elif self._is_harmless(report):
             self._record_excuse(Rule.ORDINARY_LINE, report.hit, report.summarise_exception())
-        elif self._is_deliberate_exit_after_disk_error(report.hit):
+        elif self.excused_exits.is_deliberate_exit(report.hit):
             self._excuse_by_disk_fault(report)
         else:
             return False
@@ -158,16 +147,6 @@ class Excuser:
             for lines in (report.hit.raw_lines, report.lines)
         )
 
-    def _is_deliberate_exit_after_disk_error(self, hit: Hit) -> bool:
-        """Return whether a line shows the daemon giving up, a few lines after a disk error."""
-        if not self.excused_exits.follows_disk_error(hit.line_number) or hit.names_defect:
-            return False
-        return (
-            hit.pattern in self._patterns.alarming
-            or matches_any(_ABORT_REGEX, [hit.text])
-            or is_panic_with_earlier_message(hit.text, self._recent_disk_errors)
-        )
-
     def _excuse_trace(self, report: Report, trace: StackTrace) -> None:
         """Excuse a whole stack trace, so that further hits inside it are skipped."""
         trace_lines = report.lines[: trace.length]
@@ -178,12 +157,8 @@ class Excuser:
 
     def _excuse_by_disk_fault(self, report: Report) -> None:
         """Excuse a report, and remember it, since it may in turn excuse the exit that follows."""
-        hit = report.hit
-        self._record_excuse(Rule.EXPLAINED_CRASH, hit)
-        self.excused_exits.add_excused_line(
-            hit.line_number, hit.text, report.next_exit, led_to_exit=report.led_to_exit
-        )
-        self._recent_disk_errors.append(hit.text)
+        self._record_excuse(Rule.EXPLAINED_CRASH, report.hit)
+        self.excused_exits.add_excused_report(report)
 
     def _record_excuse(self, rule: Rule, hit: Hit, summary: str = "") -> None:
         if rule not in self.excuses:

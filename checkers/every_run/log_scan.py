@@ -105,7 +105,7 @@ class LogScan:
                 continue
             if hit.pattern == DISK_ERRORS:
                 # This is no crash. It was searched for only because it may excuse later lines.
-                self.excuser.note_disk_error(hit)
+                self.excuser.excused_exits.add_disk_error(hit)
                 continue
 
             report = read_report(hit, self._exits)
