@@ -92,15 +92,13 @@ class _Problem:
     outage: Outage
     """Its `rows` are the failures, and `served_again_ns` is None if it never ended. It
     `outlasts_bound` if enough of the failures began after the recovery bound."""
-    doubt: tuple[Rule, str] | None
-    """The rule that applies instead of an anomaly, and why; None if the system is to blame."""
+    rule: Rule | None = None
+    """The rule that applies instead of an anomaly; None if the system is to blame."""
+    why: str = ""
 
     @property
     def only_warns(self) -> bool:
-        if self.doubt is None:
-            return False
-        rule, _ = self.doubt
-        return rule is Rule.OUTAGE_AT_END
+        return self.rule is Rule.OUTAGE_AT_END
 
     @property
     def name(self) -> str:
@@ -151,22 +149,21 @@ def _rank(problem: _Problem) -> tuple[bool, float]:
     That is the first outage for which the system is to blame. If there is none, it is the longest
     one that makes the run unknown, or else the longest one that causes a warning.
     """
-    return not problem.only_warns, math.inf if problem.doubt is None else problem.outage.length_s
+    return not problem.only_warns, math.inf if problem.rule is None else problem.outage.length_s
 
 
 def _report_worst(service: Service, problems: Sequence[_Problem]) -> Verdict:
     """Return the verdict on the worst outage."""
     worst = max(problems, key=_rank)
-    if worst.doubt is None:
+    if worst.rule is None:
         return invalid([_build_anomaly(service, worst.absence, worst.outage)])
 
-    rule, reason = worst.doubt
-    text = f"{_write_headline(worst.absence, worst.outage)}; {reason}"
+    text = f"{_write_headline(worst.absence, worst.outage)}; {worst.why}"
     stats: dict[str, Value] = {
         FAILOVER_OUTAGE: round(worst.outage.length_s, 3),
         FAILOVER_PROBLEM: {worst.name: text},
     }
-    return rule.apply(figures(**stats), text)
+    return worst.rule.apply(figures(**stats), text)
 
 
 def read_failover_problem(verdict: Verdict) -> dict[str, str]:
@@ -245,11 +242,11 @@ class _Judge:
             if has_ended_in_time:
                 continue
             if reason := self._find_excuse(absence, outage):
-                yield _Problem(absence, outage, (Rule.OUTAGE_AT_END, reason))
-            elif outage.keys is not None:  # only some keys failed, which may be too weak a proof
-                yield _Problem(absence, outage, self._key_judge.find_doubt(absence, outage))
+                yield _Problem(absence, outage, Rule.OUTAGE_AT_END, reason)
+            elif outage.keys is not None and (doubt := self._key_judge.find_doubt(absence, outage)):
+                yield _Problem(absence, outage, *doubt)  # failures of some keys are a weaker proof
             else:
-                yield _Problem(absence, outage, None)
+                yield _Problem(absence, outage)
 
     def _find_weak_signs(self, absence: Absence, in_absence: Integers) -> Iterator[_Problem]:
         """Yield the failures that prove nothing, but go on for too long to let the run pass."""
@@ -258,7 +255,7 @@ class _Judge:
         for outage in find_unexplained_failures(
             self._service, absence, in_absence, self._least_outage_ns
         ):
-            yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _UNEXPLAINED))
+            yield _Problem(absence, outage, Rule.UNPROVED_OUTAGE, _UNEXPLAINED)
 
     @cached_property
     def _may_have_lost_node(self) -> bool:
@@ -286,7 +283,7 @@ class _Judge:
             served_again_ns=traffic.takeover_ns,
             chance=0.0,
         )
-        yield _Problem(absence, outage, (Rule.UNPROVED_OUTAGE, _ONLY_ISOLATED))
+        yield _Problem(absence, outage, Rule.UNPROVED_OUTAGE, _ONLY_ISOLATED)
 
     def _find_excuse(self, absence: Absence, outage: Outage) -> str | None:
         """Return why an outage is no proof against the system."""

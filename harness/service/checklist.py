@@ -89,7 +89,7 @@ class Checklist:
             *self._find_load_outages(),
             *self._find_open_outages(),
             *self._find_current_key_outages(),
-            *self.stuck_locks,
+            *find_stuck_locks(self.service),
         )
         return [self._judge(outage) for outage in outages]
 
@@ -107,11 +107,6 @@ class Checklist:
     def failing_keys(self) -> Sequence[Outage]:
         """All outages of keys, including keys that the load no longer uses."""
         return [*find_key_outages(self.service)]
-
-    @cached_property
-    def stuck_locks(self) -> Sequence[Outage]:
-        """The outages of locks that are refused after their release."""
-        return [*find_stuck_locks(self.service)]
 
     @property
     def awaits_node(self) -> bool:

@@ -22,7 +22,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 import numpy as np
 
@@ -30,15 +29,6 @@ from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value, canonical
 from splitbrain.service.chance import estimate_chance_of_outage
 from splitbrain.service.model import Outage, Service
-
-
-class _FailedKey(NamedTuple):
-    """A key on which some attempt has failed."""
-
-    key: Value
-    """None for reads without a key, which read all data."""
-    rows: Integers
-    """All attempts on the key, in the order of the history."""
 
 
 def find_key_outages(service: Service) -> Iterator[Outage]:
@@ -136,8 +126,11 @@ def _find_outages_of_kind(
 
 def _find_failed_keys(
     service: Service, kind: str, attempts: Booleans, failed: Booleans
-) -> Iterator[_FailedKey]:
-    """Group the attempts by key, and yield the keys that have a failure."""
+) -> Iterator[tuple[Value, Integers]]:
+    """Yield each key that has a failure, with all attempts on it in the order of the history.
+
+    The key is None for reads without a key, which read all data.
+    """
     rows_by_text: dict[str, list[int]] = defaultdict(list)
     failed_keys_by_text: dict[str, Value] = {}
     default_keys = [None] if service.meanings[kind].reads else []
@@ -149,7 +142,7 @@ def _find_failed_keys(
                 failed_keys_by_text[text] = key
 
     for text, failed_key in failed_keys_by_text.items():
-        yield _FailedKey(failed_key, np.array(rows_by_text[text]))
+        yield failed_key, np.array(rows_by_text[text])
 
 
 def _do_nodes_serve_all_keys(service: Service, kind: str) -> bool:
