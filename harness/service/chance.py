@@ -14,7 +14,6 @@ test. After 8 answers and no failure, two failures in a row have the chance 1/10
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
 from typing import NamedTuple
 
 import numpy as np
@@ -59,11 +58,6 @@ def estimate_chance(sample: Tally, baseline: Tally) -> float:
     ratios = counts * (answer_weight + answers) / ((answers + 1) * (failure_weight + counts - 1))
     log_chances = log_chance_of_all + np.cumsum(np.log(ratios))
     return math.exp(log_chance_of_all) + float(np.exp(log_chances).sum())
-
-
-def estimate_chance_of_outage(length: int, baselines: Iterable[Tally]) -> float:
-    """Return the lowest chance that any of some baselines gives to so many failures in a row."""
-    return min(estimate_chance(Tally(length, length), baseline) for baseline in baselines)
 
 
 def _log_rising(first: int, count: int) -> float:

@@ -27,7 +27,8 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value, canonical
-from splitbrain.service.chance import estimate_chance_of_outage
+from splitbrain.service.chance import Tally, estimate_chance
+from splitbrain.service.kinds import EVEN_SHARE
 from splitbrain.service.model import Outage, Service
 
 
@@ -89,16 +90,10 @@ def _find_outages_of_kind(
     """
     # Followers refuse every key, so only the nodes that served the kind show what is usual.
     usual = service.select_usual(kind)
-    at_servers = np.isin(service.node_indexes, service.node_indexes[usual & service.is_ok])
-    group = (service.kind_masks[kind] & at_servers) | attempts
-    # A dead key may have filled the load with failures, and some kinds occur only in final reads.
-    baselines = [
-        baseline
-        for until_ns in (service.quiet_periods[0].until_ns, service.retry_start_ns)
-        for baseline in service.tally_baselines(np.flatnonzero(failed), group, until_ns)
-    ]
+    usual &= np.isin(service.node_indexes, service.node_indexes[usual & service.is_ok])
+    baseline = Tally.of(~service.is_ok[usual])
+    has_refusals = baseline.share > EVEN_SHARE
     last_sample_ns = service.final_record.last_sample_ns
-    has_refusals = service.has_many_refusals(usual & at_servers)
     sampled_ns = last_sample_ns[1] if last_sample_ns and has_refusals else 0
     nodes_serve_all_keys = _do_nodes_serve_all_keys(service, kind)
 
@@ -119,7 +114,9 @@ def _find_outages_of_kind(
             # Where refusals are usual, a sample may ask so often that a busy key has a bad streak.
             failures = failures[max(0, (service.started_ns[failures] < sampled_ns).sum() - 1) :]
             if len(failures):
-                chance = estimate_chance_of_outage(len(failures), baselines)
+                # Without usual refusals, failures count however short the baseline is.
+                sample = Tally(len(failures), len(failures))
+                chance = estimate_chance(sample, baseline) if has_refusals else 0.0
                 outage = service.build_open_outage(kind, node, failures, chance=chance)
                 yield replace(outage, keys=() if key is None else (key,))
 

@@ -42,7 +42,7 @@ from splitbrain.core.script import FIRST_RECORDED_PROCESS, read_stopped_nodes, r
 from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.plugins.tracebacks import is_programming_error
 from splitbrain.service import legacy
-from splitbrain.service.chance import Shares, Tally, estimate_chance_of_outage
+from splitbrain.service.chance import Shares, Tally, estimate_chance
 from splitbrain.service.key_failover import find_judged_keys
 from splitbrain.service.kinds import (
     EVEN_SHARE,
@@ -788,11 +788,7 @@ class Service:
         return is_of_key and bool(self.started_ns[outage.rows[-1]] < self.retry_start_ns)
 
     def estimate_chance(self, rows: Integers, group: Booleans, until_ns: int) -> float:
-        """Return how likely these failures in a row are, by their group's earlier operations."""
-        return estimate_chance_of_outage(len(rows), self.tally_baselines(rows, group, until_ns))
-
-    def tally_baselines(self, rows: Integers, group: Booleans, until_ns: int) -> list[Tally]:
-        """Return how often a group of operations had failed like these rows, until a time.
+        """Return how likely these failures in a row are, by their group's operations until a time.
 
         There are two baselines, since either alone can make an outage look like a coincidence. That
         of all operations includes what faults have caused, and that without faults may be short.
@@ -801,7 +797,9 @@ class Service:
         sorts = (self.shows_outage, ~self.is_proper_reply)
         has_failed = next((sort for sort in sorts if sort[rows].all()), ~self.shows_service)
         earlier = group & self.has_ended & (self.ended_ns <= until_ns)
-        return [Tally.of(has_failed[earlier]), Tally.of(has_failed[earlier & self.met_no_fault])]
+        sample = Tally(len(rows), len(rows))
+        baselines = (earlier, earlier & self.met_no_fault)
+        return min(estimate_chance(sample, Tally.of(has_failed[among])) for among in baselines)
 
 
 def find_by_group(

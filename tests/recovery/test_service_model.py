@@ -54,6 +54,12 @@ def test_each_failure_of_a_key_makes_chance_less_likely():
     assert outage.chance == pytest.approx(51 / 102 * 52 / 103 * 53 / 104)
 
 
+def test_a_failing_key_is_unusual_without_a_baseline():
+    failures = [op(RETRY + n, "fail", f="write", key="a") for n in range(3)]
+    (outage,) = find_key_outages(service_of(op(KILLED + 0.5, f="write", key="a"), *failures))
+    assert outage.is_unusual
+
+
 @pytest.mark.parametrize(("first", "is_unserved"), [("acquire", True), ("write", False)])
 def test_an_unused_lock_must_be_granted_unless_it_has_to_be_created(first, is_unserved):
     second = "release" if first == "acquire" else "acquire"
