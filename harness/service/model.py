@@ -305,7 +305,9 @@ class Service:
 
     @cached_property
     def met_no_fault(self) -> Booleans:
-        return self.period_indexes >= 0
+        """The operations that began and ended in one quiet period."""
+        met_no_fault: Booleans = self.period_indexes >= 0
+        return met_no_fault
 
     # The node, kind and key of each operation.
 

@@ -102,6 +102,13 @@ def test_final_reads_may_derive_their_keys():
     assert run.verdicts["recovery"].valid, why(run)
 
 
+def test_nothing_is_written_while_a_key_is_unread_even_if_that_proves_nothing(monkeypatch):
+    monkeypatch.setattr("splitbrain.service.checklist.find_doubt", lambda *_: "it may be so")
+    run = run_of("SlowIndex", "IndexedOrders", FOREVER_S)
+    assert run.verdicts["recovery"].status == "unknown"
+    assert not since(run, "retry")
+
+
 @pytest.mark.parametrize("workload", [*BUILT_IN, "OrdersWithJudgedRetries"])
 def test_retried_writes_are_read_again(workload):
     assert run_of("DropsWrites", workload, **ONE_NODE).status == "invalid"
