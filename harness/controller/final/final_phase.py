@@ -456,7 +456,7 @@ class FinalPhase:
     def _pause(
         self, what: str, pause_s: float | None = None, *, needs_new_clients: bool = False
     ) -> bool:
-        """Say what the run waits for, and wait for the next round; return False if it must end."""
+        """Wait for the next round, and show what for; return False if the run must end."""
         self._announce_wait(what)
         now_s = self._now_s()
         if pause_s is None:
