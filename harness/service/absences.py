@@ -19,7 +19,7 @@ are the same as those in which the checker later demands one.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import pairwise, product
 from typing import NamedTuple
 
@@ -54,10 +54,6 @@ class Absence:
     have_members_changed: bool
     healed_ns: int | None
     """When the last earlier fault that hit one of the rest was healed; None if none hit them."""
-
-    @property
-    def is_ongoing(self) -> bool:
-        return self.until_ns == _NOT_ENDED_NS
 
     def find_bound_start_ns(self, bound_ns: int) -> int:
         """Return when the time allowed for the failover begins.
@@ -176,11 +172,12 @@ def _list_step_times(lives: Sequence[FaultLife]) -> list[int]:
 def find_current_absence(lives: Sequence[FaultLife], quorum: Quorum) -> Absence | None:
     """Return which nodes are away now, if the system promises to serve without them."""
     for absence in find_absences(lives, quorum):
-        if absence.is_ongoing and absence.is_tolerance_declared:
+        if absence.until_ns == _NOT_ENDED_NS and absence.is_tolerance_declared:
             return absence
     return None
 
 
+@dataclass(slots=True)
 class AbsenceWatch:
     """Follows the faults of a run that goes on, to tell which nodes are away now.
 
@@ -189,11 +186,10 @@ class AbsenceWatch:
     the same nodes leaves the same. So only the latest of these is kept.
     """
 
-    def __init__(self) -> None:
-        self._events: dict[str, list[tuple[int, FaultEvent]]] = {}
-        self._kept: dict[str, FaultLife] = {}
-        """The faults that have begun, and that no later one stands for."""
-        self._latest_by_aftermath: dict[Hashable, FaultLife] = {}
+    _events: dict[str, list[tuple[int, FaultEvent]]] = field(default_factory=dict)
+    _kept: dict[str, FaultLife] = field(default_factory=dict)
+    """The faults that have begun, and that no later one stands for."""
+    _latest_by_aftermath: dict[Hashable, FaultLife] = field(default_factory=dict)
 
     def note(self, event: FaultEvent, index: int) -> FaultLife:
         """Take note of an event, and return the life of its fault so far."""

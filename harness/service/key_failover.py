@@ -26,7 +26,7 @@ condition that the checker tests later.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import NamedTuple
@@ -143,14 +143,14 @@ class KeyFailover:
         self._first_success_ns: dict[str, int] = {}
         self._asked_nodes: set[str | None] = set()
         """The nodes of the rest at which an answer or a failure has been counted."""
-        self._served_keys: set[Hashable] = set()
-        self._answered: set[tuple[str, Hashable]] = set()
-        self._failed_last: set[tuple[str, Hashable]] = set()
+        self._served_keys: set[str] = set()
+        self._answered: set[tuple[str, str]] = set()
+        self._failed_last: set[tuple[str, str]] = set()
         """The pairs of kind and key in `_answered` whose latest attempt has failed."""
         self._usual_failures: dict[tuple[str, str | None], _UsualFailures] = defaultdict(
             _UsualFailures
         )
-        self._open_streaks: dict[Hashable, Streak] = {}
+        self._open_streaks: dict[str, Streak] = {}
         self._ended_streaks: list[Streak] = []
 
     @property
@@ -158,7 +158,7 @@ class KeyFailover:
         return len(self._served_keys)
 
     def was_answered(self, kind: str, key: Value) -> bool:
-        return (kind, _identify(key)) in self._answered
+        return (kind, canonical(key)) in self._answered
 
     def add_answer(self, attempt: Attempt, *, is_success: bool) -> None:
         """Take note of a success, or of a refusal that a healthy system gives too."""
@@ -168,13 +168,8 @@ class KeyFailover:
             if self.first_write_ns is None and not self._meanings[attempt.kind].only_reads:
                 self.first_write_ns = attempt.ended_ns
 
-        if attempt.node in self._rest:
-            self._asked_nodes.add(attempt.node)
-        unanswered_keys = self._list_unanswered_keys(attempt)
-        if not unanswered_keys:
-            self._count_as_usual(attempt, has_failed=False)
-
-        for key in map(_identify, unanswered_keys):
+        unanswered_keys = self._count_attempt(attempt, has_failed=False)
+        for key in map(canonical, unanswered_keys):
             self._answered.add((attempt.kind, key))
             if is_success:
                 self._served_keys.add(key)
@@ -189,14 +184,10 @@ class KeyFailover:
         if attempt.node not in self._rest or not self._follows_failover(attempt):
             return
 
-        self._asked_nodes.add(attempt.node)
-        unanswered_keys = self._list_unanswered_keys(attempt)
-        if not unanswered_keys:
-            self._count_as_usual(attempt, has_failed=True)
-
+        unanswered_keys = self._count_attempt(attempt, has_failed=True)
         for key in unanswered_keys:
             streak = self._open_streaks.setdefault(
-                _identify(key), Streak(key, served_before_first=self.served_key_count)
+                canonical(key), Streak(key, served_before_first=self.served_key_count)
             )
             streak.failures.append(attempt)
             streak.counts[attempt.kind, attempt.node] += 1
@@ -212,19 +203,21 @@ class KeyFailover:
             return False
         return attempt.started_ns >= max(first_success_ns, self.first_write_ns)
 
-    def _list_unanswered_keys(self, attempt: Attempt) -> Sequence[Value]:
-        """Return the keys of an attempt on which its kind has had no answer yet."""
-        return [key for key in attempt.keys if (attempt.kind, _identify(key)) not in self._answered]
+    def _count_attempt(self, attempt: Attempt, *, has_failed: bool) -> Sequence[Value]:
+        """Return an attempt's unanswered keys. If it has none, count it as one on healthy keys."""
+        if attempt.node in self._rest:
+            self._asked_nodes.add(attempt.node)
+        if unanswered := [key for key in attempt.keys if not self.was_answered(attempt.kind, key)]:
+            return unanswered
 
-    def _count_as_usual(self, attempt: Attempt, *, has_failed: bool) -> None:
-        """Add an attempt on answered keys to the statistics of healthy keys."""
-        targets = {(attempt.kind, _identify(key)) for key in attempt.keys}
+        targets = {(attempt.kind, canonical(key)) for key in attempt.keys}
         usual = self._usual_failures[attempt.kind, attempt.node]
         usual.add(has_failed=has_failed, follows_failure=bool(targets & self._failed_last))
         if has_failed:
             self._failed_last |= targets
         else:
             self._failed_last -= targets
+        return ()
 
     def estimate_chance(self, streak: Streak) -> float:
         """Return how likely a streak is on a key that is as healthy as the answered ones."""
@@ -311,11 +304,3 @@ def _ends_series(gap_ns: int, served_keys: int, bound_ns: int) -> bool:
 def find_judged_keys(meanings: Meanings, f: str, key: Value, argument: Value) -> Sequence[Value]:
     """Return the keys that an operation writes, or else those that it reads."""
     return meanings.written_keys(f, key, argument) or meanings.keys(f, key, argument)
-
-
-def _identify(key: Value) -> Hashable:
-    """Return something hashable that tells keys apart, also 1 from 1.0 and true."""
-    if type(key) is int or type(key) is str:
-        return key
-    # The tuple keeps the text of the key 1.0 distinct from the string key "1.0".
-    return (canonical(key),)

@@ -27,7 +27,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource, Note
 from splitbrain.core.leader_notes import read_leader_notes
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
@@ -54,7 +53,8 @@ KindAtNode = tuple[str, str | None]
 class _KindState:
     """What became of the operations of one kind."""
 
-    has_worked: bool = False
+    succeeded_at: set[str | None] = field(default_factory=set)
+    """The nodes whose clients have had a success; empty if the kind has never worked."""
     marks_refusals: bool = False
     """Whether the client has returned `Ok(applied=False)`, and so tells refusals from errors."""
     tried: int = 0
@@ -71,62 +71,20 @@ class _KindState:
 
 
 @dataclass(slots=True)
-class _FaultStates:
-    """Where each fault stands, by id. A fault goes through injecting, active, healing, healed."""
-
-    absences: AbsenceWatch = field(default_factory=AbsenceWatch)
-    unhealed: set[str] = field(default_factory=set)
-    """The faults that are injecting, active or healing."""
-    active: set[str] = field(default_factory=set)
-    active_since_index: int = 0
-    """The index from which some fault has been active without a break."""
-
-    def is_step(self, event: FaultEvent) -> bool:
-        """Return whether the next event begins, advances or ends a fault, unlike its planning."""
-        return event.state in _UNDER_WAY or event.fault in self.unhealed
-
-    def note(self, event: FaultEvent, index: int) -> FaultLife:
-        """Take note of an event, and return the life of its fault so far."""
-        life = self.absences.note(event, index)
-
-        if event.state in _UNDER_WAY:
-            self.unhealed.add(event.fault)
-        else:
-            self.unhealed.discard(event.fault)
-
-        if event.state == FaultState.ACTIVE:
-            if not self.active:
-                self.active_since_index = index
-            self.active.add(event.fault)
-        elif event.state != FaultState.INJECTING:
-            self.active.discard(event.fault)
-        return life
-
-
-@dataclass(slots=True)
 class _SinceFaultStep:
     """The operations that began since the last step of a fault, by kind and node."""
 
     step_index: int = 0
+    absence: Absence | None = None
+    """Which nodes are away since the step, if the system promises to serve without them."""
     tried: Counter[KindAtNode] = field(default_factory=Counter)
     answered: set[KindAtNode] = field(default_factory=set)
     succeeded: set[KindAtNode] = field(default_factory=set)
     """The node here is the one that answered, which need not be that of the client."""
-    requests: dict[int, Invoke] = field(default_factory=dict)
-    """The requests in flight, by journal index. They are recorded only during an absence."""
     keys: KeyFailover | None = None
     """What became of each key; None until `follow_keys` is first called after this step."""
     new_failures: NewFailures = field(default_factory=NewFailures)
     """The unsuccessful replies of the rest, to be compared with those before the first fault."""
-
-    def note_answer(self, reply: Complete, kind: str, client_node: str | None) -> None:
-        """Record a success or a proper refusal, if its operation began after the step."""
-        if reply.invoke <= self.step_index:
-            return
-        server = reply.served_by or client_node
-        self.answered |= {(kind, client_node), (kind, server)}
-        if reply.outcome == "ok":
-            self.succeeded.add((kind, server))
 
 
 @dataclass(slots=True)
@@ -174,9 +132,7 @@ class NodeAnswers:
 class CalmService:
     """How the system served between its first write and the first fault."""
 
-    is_over: bool = False
-    replies: int = 0
-    """The answered operations. Unlike `ServiceWatch.replies`, this includes proper refusals."""
+    attempts: int = 0
     failures: int = 0
     writes: int = 0
     writing_s: float = 0.0
@@ -184,7 +140,7 @@ class CalmService:
 
     @property
     def failed_share(self) -> float:
-        return self.failures / max(1, self.failures + self.replies)
+        return self.failures / max(1, self.attempts)
 
     @property
     def write_gap_s(self) -> float:
@@ -238,14 +194,12 @@ class ServiceWatch:
     """Where `source` goes on reading the journal."""
     _index: int = 0
     """The index of the record that is being read, or is read next."""
-    _in_flight: dict[int, KindAtNode] = field(default_factory=dict)
-    """The kind and the node of each open operation."""
+    _in_flight: dict[int, tuple[str, Invoke]] = field(default_factory=dict)
+    """The kind and the request of each open operation, by journal index."""
 
     # Operations in the whole run.
     _kinds: defaultdict[str, _KindState] = field(default_factory=lambda: defaultdict(_KindState))
     _all_successes: int = 0
-    _ever_succeeded: set[KindAtNode] = field(default_factory=set)
-    """The kind and the node of all successes."""
     _last_write_ns: int | None = None
     _last_write_index_by_node: dict[str | None, int] = field(default_factory=dict)
     _usual_failures: set[FailureType] = field(default_factory=set)
@@ -257,17 +211,19 @@ class ServiceWatch:
     _sample: Sample = field(default_factory=Sample)
     _answers: NodeAnswers = field(default_factory=NodeAnswers)
 
-    # Faults and leaders.
-    _faults: _FaultStates = field(default_factory=_FaultStates)
+    # Faults and leaders. A fault goes through injecting, active, healing, healed.
+    _absences: AbsenceWatch = field(default_factory=AbsenceWatch)
+    _unhealed: set[str] = field(default_factory=set)
+    """The ids of the faults that are injecting, active or healing."""
+    _active: set[str] = field(default_factory=set)
+    _active_since_index: int = 0
+    """The index from which some fault has been active without a break."""
     _serving_since_index: int | None = None
     """The index of the first success since all faults were healed."""
     _has_spared_single_node_groups: bool = False
     """Whether at least one fault has left every single-node group in `groups` available."""
     _leaders: frozenset[str] = frozenset()
     """The leaders that the system has named last."""
-    _cached_absence: Absence | None = None
-    _cached_absence_step: int = 0
-    """The value of `fault_steps` for which the absence was computed."""
 
     def count_from_now(self) -> None:
         """Count `replies` and `writes` from now on."""
@@ -292,12 +248,12 @@ class ServiceWatch:
         """Follow from now on whether each node answers the kinds that it has ever served."""
         self.read_new_records()
         # Leave out kinds for which no outcome counts as a failure, such as a waiting dequeue.
-        awaited = {
-            kind
+        missing = {
+            (kind, node)
             for kind, state in self._kinds.items()
             if list_outage_outcomes(self.meanings[kind], marks_refusals=state.marks_refusals)
+            for node in state.succeeded_at
         }
-        missing = {(kind, node) for kind, node in self._ever_succeeded if kind in awaited}
         self._answers = NodeAnswers(self._index, missing)
         return self._answers
 
@@ -305,7 +261,7 @@ class ServiceWatch:
 
     def open_requests(self) -> set[KindAtNode]:
         """Return kind and node of the operations that have not ended."""
-        return {*self._in_flight.values()}
+        return {(kind, request.node) for kind, request in self._in_flight.values()}
 
     @property
     def uses_locks(self) -> bool:
@@ -314,7 +270,7 @@ class ServiceWatch:
     @property
     def has_faults(self) -> bool:
         """Whether a fault has begun and is not healed yet."""
-        return bool(self._faults.unhealed)
+        return bool(self._unhealed)
 
     @property
     def has_worked(self) -> bool:
@@ -339,16 +295,13 @@ class ServiceWatch:
     def _should_have_answer(self, kind: str, attempts: int) -> bool:
         """Return whether a kind once worked, and so many attempts should have got an answer."""
         state = self._kinds[kind]
-        return state.has_worked and are_attempts_conclusive(
+        return bool(state.succeeded_at) and are_attempts_conclusive(
             self.meanings[kind], attempts, marks_refusals=state.marks_refusals
         )
 
     def current_absence(self) -> Absence | None:
         """Return which nodes are away now, if the system promises to serve without them."""
-        if self._cached_absence_step != self.fault_steps:
-            self._cached_absence = self._faults.absences.find_current(self.quorum)
-            self._cached_absence_step = self.fault_steps
-        return self._cached_absence
+        return self._since_step.absence
 
     def follow_keys(self, absence: Absence) -> KeyFailover:
         """Return what has become of the keys in the current absence."""
@@ -398,7 +351,7 @@ class ServiceWatch:
             other_successes = self._all_successes - state.successes_before_failures
             keeps_failing = state.failures >= MIN_FAILURES_IN_A_ROW
             others_work = other_successes >= MIN_FAILURES_IN_A_ROW
-            if state.has_worked and keeps_failing and others_work:
+            if state.succeeded_at and keeps_failing and others_work:
                 return kind
         return None
 
@@ -413,7 +366,7 @@ class ServiceWatch:
         for kind, state in self._kinds.items():
             is_untested = (
                 state.was_ever_unsuccessful
-                and not state.has_worked
+                and not state.succeeded_at
                 and not self.meanings[kind].only_reads
             )
             if is_untested and state.unsuccessful_without_fault < MIN_FAILURES_IN_A_ROW:
@@ -439,45 +392,38 @@ class ServiceWatch:
 
     def _note_request(self, request: Invoke) -> None:
         kind = self.meanings.kind(request.f, request.argument)
-        self._in_flight[self._index] = kind, request.node
+        self._in_flight[self._index] = kind, request
         self._kinds[kind].tried += 1
         self._since_step.tried[kind, request.node] += 1
-        if self._faults.active and self.current_absence():
-            self._since_step.requests[self._index] = request
         if self._sample.is_open and request.node not in self._sample.down:
             self._sample.size += 1
             self._sample.pending.add(self._index)
 
-    def _note_reply(self, reply: Complete, kind: str, node: str | None) -> None:
-        """Add a reply to all counts. node: that of the client, which need not be the server."""
+    def _note_reply(self, reply: Complete, kind: str, request: Invoke) -> None:
+        """Add a reply to all counts. A request's node is its client's, and need not have served."""
         state = self._kinds[kind]
         has_failed = reply.outcome in list_outage_outcomes(
             self.meanings[kind], marks_refusals=state.marks_refusals
         )
 
-        if not has_failed:
-            self._since_step.note_answer(reply, kind, node)
+        if reply.invoke > self._since_step.step_index:
+            self._note_since_step(reply, kind, request, has_failed=has_failed)
 
         # `is_failure` is wider than `has_failed`: it includes what may be a proper refusal.
         is_before_faults = self.fault_steps == 0
         if is_before_faults and is_failure(self.meanings[kind], reply):
             self._usual_failures.add((kind, reply.outcome))
-        self._note_keys(reply, kind, has_failed=has_failed)
-        self._answers.note((kind, node), reply, has_failed=has_failed)
+        self._answers.note((kind, request.node), reply, has_failed=has_failed)
 
         if reply.invoke in self._sample.pending:
             self._sample.pending.remove(reply.invoke)
-            if has_failed:
-                self._sample.failed += 1
+            self._sample.failed += has_failed
 
-        is_calm_period = self.all_writes > 0 and not self.calm.is_over
-        if is_calm_period:
-            if has_failed:
-                self.calm.failures += 1
-            else:
-                self.calm.replies += 1
+        if is_before_faults and self.all_writes:
+            self.calm.attempts += 1
+            self.calm.failures += has_failed
 
-        self._update_kind(reply, kind, node, has_failed=has_failed)
+        self._update_kind(reply, kind, request.node, has_failed=has_failed)
 
     def _update_kind(
         self, reply: Complete, kind: str, node: str | None, *, has_failed: bool
@@ -485,8 +431,7 @@ class ServiceWatch:
         """Add a reply to the state of its kind."""
         state = self._kinds[kind]
         if reply.outcome == "ok":
-            state.has_worked = True
-            self._ever_succeeded.add((kind, node))
+            state.succeeded_at.add(node)
             state.marks_refusals |= not reply.applied
             self._note_success(reply, kind, reply.served_by or node)
         else:
@@ -502,10 +447,17 @@ class ServiceWatch:
             state.failures = 0
             state.is_answered |= reply.invoke >= self._count_from_index
 
-    def _note_keys(self, reply: Complete, kind: str, *, has_failed: bool) -> None:
-        """Record a reply for each of its keys, if the operation began in the current absence."""
-        request = self._since_step.requests.pop(reply.invoke, None)
-        if request is None or (absence := self.current_absence()) is None:
+    def _note_since_step(
+        self, reply: Complete, kind: str, request: Invoke, *, has_failed: bool
+    ) -> None:
+        """Record a reply whose request followed the last step: in an absence, for each key too."""
+        server = reply.served_by or request.node
+        if not has_failed:
+            self._since_step.answered |= {(kind, request.node), (kind, server)}
+        if reply.outcome == "ok":
+            self._since_step.succeeded.add((kind, server))
+
+        if not self._active or (absence := self.current_absence()) is None:
             return
 
         keys = find_judged_keys(self.meanings, request.f, request.key, request.argument)
@@ -516,16 +468,16 @@ class ServiceWatch:
         attempt = Attempt(kind, keys, request.node, request.time_ns, reply.time_ns)
         if has_failed:
             self.follow_keys(absence).add_failure(attempt)
-        elif (reply.served_by or request.node) not in absence.isolated:
+        elif server not in absence.isolated:
             self.follow_keys(absence).add_answer(attempt, is_success=reply.outcome == "ok")
 
     def _note_success(self, reply: Complete, kind: str, node: str | None) -> None:
         self._all_successes += 1
-        if self._serving_since_index is None and not self._faults.unhealed:
+        if self._serving_since_index is None and not self._unhealed:
             self._serving_since_index = self._index
         if reply.invoke >= self._count_from_index:
             self.replies += 1
-        if self._faults.active and reply.invoke > self._faults.active_since_index:
+        if self._active and reply.invoke > self._active_since_index:
             self.successes_during_faults += 1
 
         if not self.meanings[kind].only_reads:
@@ -536,25 +488,35 @@ class ServiceWatch:
             gap_s = (reply.time_ns - (self._last_write_ns or reply.time_ns)) / 1e9
             self.longest_write_gap_s = max(self.longest_write_gap_s, gap_s)
             self._last_write_ns = reply.time_ns
-            if not self.calm.is_over:
+            if not self.fault_steps:
                 self.calm.writes += 1
                 self.calm.writing_s += gap_s
 
     def _note_fault_event(self, event: FaultEvent) -> None:
-        if self._faults.is_step(event):
-            self._begin_fault_step()
-        life = self._faults.note(event, self._index)
+        life = self._absences.note(event, self._index)
+        if event.state not in _UNDER_WAY and event.fault not in self._unhealed:
+            return  # the fault has not begun, or is over already, so this is no step
+
+        self._begin_fault_step()
+        if event.state in _UNDER_WAY:
+            self._unhealed.add(event.fault)
+        else:
+            self._unhealed.remove(event.fault)
 
         if event.state == FaultState.INJECTING:
             self.longest_write_gap_s = 0.0
-            self.calm.is_over = True
         elif event.state == FaultState.ACTIVE:
+            if not self._active:
+                self._active_since_index = self._index
+            self._active.add(event.fault)
             blocked = find_blocked_groups(life, self.groups)
             self._has_spared_single_node_groups |= all(len(group) > 1 for group in blocked)
+        else:
+            self._active.discard(event.fault)
 
     def _begin_fault_step(self) -> None:
         self.fault_steps += 1
-        self._since_step = _SinceFaultStep(self._index)
+        self._since_step = _SinceFaultStep(self._index, self._absences.find_current(self.quorum))
         self._serving_since_index = None
         if self.resets_at_fault_steps:
             self._reset_counts()
