@@ -206,8 +206,7 @@ class FinalPhase:
     def _read_and_retry(self) -> None:
         """Read all keys, and then perform rounds until nothing is open."""
         began_s = self._now_s()
-        with self._round_of_reads():
-            self._reader.read(ALL_KEYS)
+        self._read_round(ALL_KEYS)
         was_read_cut_short = self._now_s() - began_s >= self._round_limit_s
         # Reads that have failed get one recovery bound from now.
         self._service_deadline = Deadline(self._now_s(), self._bound_s)
@@ -344,8 +343,7 @@ class FinalPhase:
 
     def _read_back(self) -> None:
         """Read the keys that retries have written."""
-        with self._round_of_reads():
-            self._reader.read_back()
+        self._read_round(self._reader.take_written_keys())
 
     # What is open.
 
@@ -514,14 +512,13 @@ class FinalPhase:
     def _repeat_reads(self, keys: Sequence[Value]) -> None:
         if not self._has_begun_retries and not legacy.judges_all_rounds(self._experiment.plan):
             self.record(FinalRecord(last_reads_ns=self._now_ns()))
-        with self._round_of_reads():
-            self._reader.repeat(keys, self._now_s())
+        self._reader.last_repeat_s = self._now_s()
+        self._read_round(keys)
 
-    @contextmanager
-    def _round_of_reads(self) -> Iterator[None]:
-        """Start a sweep after this block, to repeat its reads until each server has answered."""
+    def _read_round(self, keys: Sequence[Value]) -> None:
+        """Read keys, and start a sweep that repeats these reads until each server has answered."""
         from_ns = self._now_ns()
-        yield
+        self._reader.read(keys)
         if self._reads_each_server:
             self._sweep = ServerSweep(from_ns, self._now_ns(), self._bound_s)
 

@@ -3,9 +3,9 @@
 The *final reads* come after healing, and show checkers which data has survived. A run may go:
 
     read(ALL_KEYS)       The first round. All reads succeed, except that of key 7.
-    repeat([7], now_s)   `choose_failed_keys` has found key 7 on the checklist. Now it is read.
+    read([7])            `choose_failed_keys` has found key 7 on the checklist. Now it is read.
     note_writes([3])     A write of key 3 was retried, to show that writing works again.
-    read_back()          Key 3 is read again, since its earlier read is out of date.
+    read([3])            `take_written_keys` has named key 3, whose earlier read is out of date.
 
 An item of the checklist has an `outage`, whose `rows` are the failed operations in the history. The
 item is *pending* while further attempts can still decide it.
@@ -58,7 +58,7 @@ class Reader:
         self.has_lost_key = False
         """Whether all nodes said in the last round that a key does not exist."""
         self.last_repeat_s = -math.inf
-        """When `repeat` was last called; minus infinity if it never was."""
+        """When the caller last began to repeat reads; minus infinity if it never did."""
 
     @property
     def has_repeated(self) -> bool:
@@ -84,18 +84,14 @@ class Reader:
             self.has_read = True
             self.has_lost_key = self._workers.has_lost_key
 
-    def repeat(self, keys: Sequence[Value], now_s: float) -> None:
-        self.last_repeat_s = now_s
-        self.read(keys)
-
     def note_writes(self, keys: Iterable[Value]) -> None:
         self._written |= {canonical(key): key for key in keys}
 
-    def read_back(self) -> None:
-        """Read the keys that were written since the last call."""
+    def take_written_keys(self) -> Sequence[Value]:
+        """Return the keys that were written since the last call."""
         keys = list(self._written.values())
         self._written.clear()
-        self.read(keys)
+        return keys
 
     def choose_failed_keys(self, checklist: Checklist) -> Sequence[Value]:
         """Return the keys to ask for, in order to repeat the reads that have failed.

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from splitbrain.controller.control import Control
 from splitbrain.controller.experiment import Experiment
@@ -105,7 +105,7 @@ class Settler:
             if reason is None:
                 return outcome_once_settled
             if self.control.stopped:
-                return replace(outcome_once_settled, has_settled=False, reason=reason)
+                return SettleOutcome(has_settled=False, reason=reason)
 
             if self.has_down_daemon():
                 down_since_s = min(down_since_s, asked_s)
@@ -121,7 +121,12 @@ class Settler:
                 allowed_s += DRAINING_BOUNDS * self.bound_s
             if self._running_s() > from_s + allowed_s:
                 self.warn(f"{warning_prefix} within {allowed_s:g} s: {reason}")
-                return self._describe_timeout(reason, allowed_s, is_draining=is_draining)
+                return SettleOutcome(
+                    has_settled=False,
+                    reason=reason,
+                    is_draining=is_draining,
+                    shortened_to_s=allowed_s if allowed_s < self.declared_limit_s() else None,
+                )
 
             # The system is late. If it settles after all, the result says what it was busy with.
             if asked_s > from_s + self.bound_s:
@@ -129,17 +134,6 @@ class Settler:
             usual_s = pause_after(self._running_s() - asked_s, POLL_S)
             waited_s = self._running_s() - from_s
             self.timing.wait(self.control, self.timing.choose_pause_s(usual_s, waited_s))
-
-    def _describe_timeout(
-        self, reason: str, waited_s: float, *, is_draining: bool
-    ) -> SettleOutcome:
-        was_shortened = waited_s < self.declared_limit_s()
-        return SettleOutcome(
-            has_settled=False,
-            reason=reason,
-            is_draining=is_draining,
-            shortened_to_s=waited_s if was_shortened else None,
-        )
 
     def _running_s(self) -> float:
         """Return the time on a clock that stands still in a debugger."""
