@@ -23,7 +23,7 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.service.absences import Absence
 from splitbrain.service.model import NEVER, Service, find_by_group
-from splitbrain.service.refusals import Refusals
+from splitbrain.service.refusals import select_no_such_key
 
 
 class UnrelatedFailures:
@@ -54,7 +54,7 @@ class UnrelatedFailures:
         """The refused reads that may only say that their key does not exist."""
         service = self._service
         history = service.history
-        is_refused_read = Refusals(service).may_mean_no_such_key
+        is_refused_read = select_no_such_key(service)
         if self._may_remove_keys:
             return is_refused_read
 

@@ -67,12 +67,9 @@ def find_partly_read_keys(service: Service, from_ns: int, until_ns: int) -> list
     if not pools:
         return []
 
-    rows_by_key: dict[int, list[int]] = defaultdict(list)
-    for row in np.flatnonzero(reads & (service.started_ns >= from_ns)).tolist():
-        rows_by_key[int(service.key_codes[row])].append(row)
-
+    rows_by_key = service.group_by_key(np.flatnonzero(reads & (service.started_ns >= from_ns)))
     partly_read = []
-    for rows in rows_by_key.values():
+    for rows in sorted(key_rows.tolist() for key_rows in rows_by_key):
         functions = [history.f.value(row) for row in rows if service.started_ns[row] < until_ns]
         # The round compares replicas if it used the same function on the key more than once.
         is_compared = len(functions) > len(set(map(str, functions)))

@@ -39,6 +39,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import product
 
 import numpy as np
 
@@ -52,6 +53,7 @@ from splitbrain.service.keys import find_key_outages
 from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.locks import find_stuck_locks
 from splitbrain.service.model import Outage, Service
+from splitbrain.service.servers import list_others
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,11 +151,10 @@ class Checklist:
         """Yield each kind, each node, and each kind at each node. None stands for all."""
         service = self.service
         nodes = list(service.node_masks) if len(service.node_masks) > 1 else []
-        for node in (None, *nodes):
-            for kind in (None, *service.kind_masks):
-                # All kinds at all nodes are the whole system, which `recovery` judges itself.
-                if kind or node:
-                    yield kind, node
+        for node, kind in product((None, *nodes), (None, *service.kind_masks)):
+            # All kinds at all nodes are the whole system, which `recovery` judges itself.
+            if kind or node:
+                yield kind, node
 
     def _find_load_outages(self) -> Iterator[Outage]:
         """Yield the outages that outlasted the bound, and then ended or met another fault."""
@@ -178,7 +179,7 @@ class Checklist:
         if outage.node is None:
             follows_fault = bool(outage.period.after_fault)
             return follows_fault and outage.is_significant
-        return outage.is_unusual and bool(self.circumstances.servers.list_others(outage))
+        return outage.is_unusual and bool(list_others(self.service, outage))
 
     def _find_open_outages(self) -> Iterator[Outage]:
         """Yield the kinds and nodes that have not worked since healing, or have stopped again."""
@@ -196,7 +197,7 @@ class Checklist:
                 failing_everywhere.add(kind)
             # A whole node is singled out only if other nodes serve what fails there.
             is_whole_node = kind is None
-            if not is_whole_node or self.circumstances.servers.list_others(outage):
+            if not is_whole_node or list_others(self.service, outage):
                 yield outage
 
     def _find_open_outage(self, kind: str | None, node: str | None) -> Outage | None:
@@ -249,8 +250,7 @@ class Checklist:
             if outage.keys and service.is_final_read_outage(outage)
         ]
         unreadable_keys = service.key_codes[unreadable_rows]
-        is_final_read = service.is_final & (service.started_ns < service.retry_start_ns)
-        return is_final_read & np.isin(service.key_codes, unreadable_keys)
+        return service.is_final & ~service.is_retry & np.isin(service.key_codes, unreadable_keys)
 
     def _find_current_key_outages(self) -> Iterator[Outage]:
         """Yield the outages of keys that failed in the final reads, or repeatedly in the retries.

@@ -32,7 +32,6 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.facts import Facts
 from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import MIN_SAMPLES
@@ -40,6 +39,7 @@ from splitbrain.service.chance import Shares, Tally, estimate_chance
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.kinds import MIN_ATTEMPTS, MIN_FAILURES_IN_A_ROW, UNUSUAL_CHANCE
 from splitbrain.service.model import NEVER, Outage, QuietPeriod
+from splitbrain.service.servers import find_baseline
 
 WORSE_SHARE = Rule.UNPROVED_OUTAGE["worse_share"]
 FALSE_ALARMS = Rule.UNPROVED_OUTAGE["false_alarms"]
@@ -136,7 +136,7 @@ class Comparer:
         is_error = self.has_failed & service.has_unknown_outcome
         for kind, is_kind in service.kind_masks.items():
             rows = servers.leave_out_followers(kind, sample[is_kind[sample]], self.has_failed)
-            before = servers.leave_out_followers(kind, servers.find_baseline(kind), was_unserved)
+            before = servers.leave_out_followers(kind, find_baseline(service, kind), was_unserved)
             yield from self._compare_nodes(kind, rows, self.has_failed, before, was_unserved)
             if was_unserved[before].any():
                 had_error = service.has_unknown_outcome
@@ -193,7 +193,7 @@ class Comparer:
         latencies_ms = (service.ended_ns - service.started_ns) / 1e6
         floor_ms = Rule.LASTING_DEGRADATION["floor_ms"] * service.meter.pace
         slowdowns = [Slowdown(0.0, "")]
-        is_steady = not Facts(service.evidence.facts).fills_store  # or the load itself changes
+        is_steady = not service.facts.fills_store  # or the load itself changes
         for kind, is_kind in service.kind_masks.items() if is_steady else ():
             before = np.flatnonzero(is_kind & service.is_ok & service.is_before_faults)
             rows = sample[(is_kind & service.is_ok)[sample]]
@@ -232,7 +232,7 @@ class Comparer:
             worse = [found for found in self.compare(sample) if found.is_worse]
             yield from self._describe_worst(worse, period, record.first_sample_ns)
             yield from self._find_declared_refusals(sample)
-        elif Facts(service.evidence.facts).has_own_clients:
+        elif service.facts.has_own_clients:
             # The calls that a test records cannot go on, so their last part stands in.
             last_part = np.array_split(self.select(period.from_ns, NEVER), PARTS)[-1]
             worse = [found for found in self.compare(last_part) if found.is_worse]

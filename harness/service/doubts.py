@@ -29,9 +29,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
-from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import nodes_hit
-from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.value import canonical
 from splitbrain.service.comparison import FALSE_ALARMS
@@ -40,6 +38,8 @@ from splitbrain.service.kinds import EVEN_SHARE, MIN_ATTEMPTS, PROOF_CHANCE
 from splitbrain.service.model import NEVER, NS, Outage, Service, select_errors
 from splitbrain.service.node_events import explain_failed_disks, suggest_restart
 from splitbrain.service.onset import began_with_fault
+from splitbrain.service.refusals import may_be_removed
+from splitbrain.service.servers import may_have_swapped_parts
 
 ENDED_EARLY = "the run could not go on trying for the recovery bound"
 _DECLARE_REFUSALS = (
@@ -187,8 +187,8 @@ def _has_all_stopped(service: Service, rows: Integers) -> bool:
 def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     """Return why an outage proves nothing, or None if the system is to blame.
 
-    run: has the classified operations (`service`), what happened to the daemons and their files
-    (`nodes`), and tests of whether failures may be proper answers (`refusals`).
+    run: has the classified operations (`service`), and what happened to the daemons and their files
+    (`nodes`).
     """
     service = run.service
     if not outage.outlasts_bound:
@@ -219,7 +219,7 @@ def _doubt_extent(run: Circumstances, outage: Outage) -> str | None:
 def _doubt_takeover(run: Circumstances, outage: Outage) -> str | None:
     """Return a doubt if the failing node may be a former primary."""
     is_of_node = outage.node is not None and outage.keys is None and outage.shares is None
-    if not is_of_node or not run.servers.may_have_swapped_parts(outage):
+    if not is_of_node or not may_have_swapped_parts(run.service, outage):
         return None
     if run.servers.still_leads(outage):
         return f"{outage.node} still serves as a primary, so it seems broken: see its log"
@@ -243,9 +243,9 @@ def _mark_clear_failures(service: Service, outage: Outage) -> Booleans:
     is_clear: Booleans = service.shows_outage[rows]
     if service.is_final_read_outage(outage):
         # A final read has to succeed even if its function declares that it may be refused, so an
-        # unknown outcome is a clear failure. A refusal (`FAIL_CODE`) is clear too if the system
+        # unknown outcome is a clear failure. A refusal (`is_fail`) is clear too if the system
         # itself reports that it has not settled.
-        is_error = (service.history.outcome[rows] != FAIL_CODE) | service.is_unsettled_but_serving
+        is_error = ~service.is_fail[rows] | service.is_unsettled_but_serving
         is_clear = is_clear | (is_error & service.ended_without_client_bug[rows])
     return is_clear
 
@@ -274,7 +274,7 @@ def _advise_on_declared_kind(service: Service, outage: Outage, *, is_last_clear:
     if service.is_proper_reply[last_row]:
         # The client has returned a refusal such as "sold out" as `Ok(applied=False)`.
         return _NOTHING_LEFT_TO_TAKE.format(kind=outage.kind)
-    if service.history.outcome[last_row] == FAIL_CODE and not is_last_clear:
+    if service.is_fail[last_row] and not is_last_clear:
         return "that may be a proper answer: if so, return `Ok(applied=False)`"
     return _REFUSED_OR_LATE
 
@@ -284,8 +284,7 @@ def _may_be_chance(service: Service, outage: Outage) -> bool:
 
     `outage.chance` is the probability of that.
     """
-    was_retried = service.started_ns[outage.rows[-1]] >= service.retry_start_ns
-    if not was_retried:
+    if not service.is_retry[outage.rows[-1]]:
         # The loads of a hunt have millions of series of failures, so improbable ones are bound to
         # occur. This threshold is therefore very low.
         return outage.chance > PROOF_CHANCE
@@ -350,7 +349,7 @@ def _doubt_lock(service: Service, outage: Outage) -> str | None:
     if service.has_unknown_outcome[outage.rows].any():
         return "a retry with an unknown outcome may hold the lock: raise --operation-timeout"
 
-    lease_s = Facts(service.evidence.facts).lock_lease_s
+    lease_s = service.facts.lock_lease_s
     if service.had_faults and lease_s is not None and lease_s >= service.bound_s:
         return "a fault may have undone the release: raise recovery_bound_s above lock_lease_s"
     return explain_failed_disks(service)
@@ -364,7 +363,7 @@ def _doubt_key(run: Circumstances, outage: Outage) -> str | None:
     if service.is_unsettled_but_serving:
         return None  # the system itself says that something is wrong
     # The reads are refused, and some operation on this key may have removed it.
-    if run.refusals.may_be_removed(outage):
+    if may_be_removed(service, outage):
         return "the key may have been deleted: return `Ok(None)` for such a key"
     if not (service.had_faults or service.is_final_read_outage(outage)):
         return "there was no fault, so the key may be full"

@@ -19,14 +19,12 @@ from functools import cached_property
 from typing import NamedTuple
 
 from splitbrain.core.columns import Booleans
-from splitbrain.core.facts import Facts
 from splitbrain.core.rules import Rule
 from splitbrain.core.script import read_transcript
-from splitbrain.service import legacy
+from splitbrain.service import legacy, refusals
 from splitbrain.service.model import Outage, Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.raising_clients import select_unexpected_exceptions
-from splitbrain.service.refusals import Refusals
 from splitbrain.service.servers import Servers
 
 
@@ -39,8 +37,6 @@ class Circumstances:
         """Which nodes were removed or damaged, and whose daemons exited."""
         self.servers = Servers(service)
         """How many nodes served before the faults, and do now."""
-        self.refusals = Refusals(service)
-        """Tests whether failures may be proper answers, such as "sold out" or "no such key"."""
         self.has_raised = select_unexpected_exceptions(service)
         """The operations that failed in the client's own code."""
 
@@ -53,8 +49,13 @@ class Circumstances:
             service.history, lambda f: f.is_declared and f.may_be_refused
         )
         is_declared = may_be_refused & ~service.shows_outage & service.ended_without_client_bug
-        is_declared |= self.refusals.on_removed_keys
+        is_declared |= refusals.select_on_removed_keys(service)
         return ~service.is_proper_reply & ~is_declared
+
+    @cached_property
+    def is_removed(self) -> Booleans:
+        """The refused reads of keys that may not exist any more."""
+        return refusals.select_removed(self.service)
 
 
 class Exemption(NamedTuple):
@@ -91,18 +92,17 @@ def _is_refused_by_workload(run: Circumstances, outage: Outage) -> bool:
     a stock that no operation refills.
     """
     service = run.service
-    refusals = run.refusals
-    if outage.keys is not None or not refusals.ends_with_proper_refusals(outage):
+    if outage.keys is not None or not refusals.ends_with_proper_refusals(service, outage):
         return False
     if legacy.accepts_refusals(service.evidence):
         return True
 
     is_declared = outage.kind is None or service.meanings[outage.kind].is_declared
-    can_sell_out = not is_declared or refusals.takes_from_finite_stock(outage)
-    if can_sell_out and refusals.ends_with_not_applied(outage):
+    can_sell_out = not is_declared or refusals.takes_from_finite_stock(service, outage)
+    if can_sell_out and refusals.ends_with_not_applied(service, outage):
         return True
     is_marked = is_declared or bool(service.is_ok[outage.rows[-1]])
-    return is_marked and not refusals.began_with_fault(outage)
+    return is_marked and not refusals.began_with_fault(service, outage)
 
 
 def _follows_declared_removal(run: Circumstances, outage: Outage) -> bool:
@@ -110,7 +110,7 @@ def _follows_declared_removal(run: Circumstances, outage: Outage) -> bool:
     # If the system itself reports that it has not settled, the keys may really be unavailable.
     if outage.keys is None or run.service.is_unsettled_but_serving:
         return False
-    return bool(run.refusals.is_removed[outage.rows[-1]])
+    return bool(run.is_removed[outage.rows[-1]])
 
 
 def _has_too_short_baseline(run: Circumstances, outage: Outage) -> bool:
@@ -145,9 +145,7 @@ EXEMPTIONS = (
         is_for_shares=True,
     ),
     Exemption(
-        lambda run, outage: (
-            Facts(run.service.evidence.facts).has_own_clients and not outage.outlasts_bound
-        ),
+        lambda run, outage: run.service.facts.has_own_clients and not outage.outlasts_bound,
         Rule.PROBABLE_MISTAKE,
         "the test ended within that bound: go on recording calls until they succeed",
         is_for_shares=True,

@@ -110,7 +110,8 @@ def _find_outages_of_kind(
             continue  # some node serves the key, and the others need not
 
         for node, node_rows in rows_by_node.items():
-            failures = _keep_after_last_success(node_rows, failed)
+            last_success = node_rows[~failed[node_rows]].max(initial=-1)
+            failures = node_rows[node_rows > last_success]
             # Where refusals are usual, a sample may ask so often that a busy key has a bad streak.
             failures = failures[max(0, (service.started_ns[failures] < sampled_ns).sum() - 1) :]
             if len(failures):
@@ -157,13 +158,5 @@ def _keep_last_phase(service: Service, rows: Integers) -> Integers:
 
     A key that was read before the retries must also be readable after them, so they alone decide.
     """
-    is_retry: Booleans = service.started_ns[rows] >= service.retry_start_ns
-    was_retried = is_retry[-1]
-    return rows[is_retry] if was_retried else rows[~is_retry]
-
-
-def _keep_after_last_success(rows: Integers, failed: Booleans) -> Integers:
-    success_positions = np.flatnonzero(~failed[rows])
-    if not len(success_positions):
-        return rows
-    return rows[int(success_positions[-1]) + 1 :]
+    is_retry = service.is_retry[rows]
+    return rows[is_retry] if is_retry[-1] else rows[~is_retry]

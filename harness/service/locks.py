@@ -21,7 +21,6 @@ from dataclasses import replace
 import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.history import FAIL_CODE, INFO_CODE
 from splitbrain.core.operation import ACQUIRE, RELEASE
 from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.model import Outage, Service
@@ -36,7 +35,7 @@ def find_stuck_locks(service: Service) -> Iterator[Outage]:
 
     is_declined_outside_faults = _select_declined(service) & service.met_no_fault
     took_effect = service.history.took_effect
-    for rows in _group_rows_by_key(service):
+    for rows in service.group_by_key(np.arange(len(service.history))):
         attempts = _find_attempts_since_release(service, rows, took_effect)
         if is_declined_outside_faults[attempts].sum() < MIN_ATTEMPTS:
             continue
@@ -62,15 +61,7 @@ def _select_declined(service: Service) -> Booleans:
     client_reports_not_applied = service.marks_refusals(ACQUIRE.name)
     if client_reports_not_applied:
         return service.is_ok & ~service.history.applied
-    is_refused: Booleans = service.history.outcome == FAIL_CODE
-    return is_refused
-
-
-def _group_rows_by_key(service: Service) -> Iterator[Integers]:
-    """Yield the rows of each key, in the order of the history."""
-    sorted_rows = service.sort_by_key(np.arange(len(service.history)))
-    group_starts = np.flatnonzero(np.diff(service.key_codes[sorted_rows])) + 1
-    yield from np.split(sorted_rows, group_starts)
+    return service.is_fail
 
 
 def _find_attempts_since_release(
@@ -91,8 +82,7 @@ def _find_attempts_since_release(
     # An acquire with an unknown outcome may hold the lock, so the lock is not certainly free. The
     # retries of the final phase, which begin at `retry_start_ns`, are an exception. If one of them
     # times out, the lock stays on the checklist, and `doubts.py` makes the verdict unknown.
-    is_unknown = service.history.outcome[acquires] == INFO_CODE
-    if (is_unknown & (service.started_ns[acquires] < service.retry_start_ns)).any():
+    if (service.has_unknown_outcome[acquires] & ~service.is_retry[acquires]).any():
         return _NO_ROWS
     if service.ended_ns[grants].max() > service.started_ns[releases].max():
         return _NO_ROWS  # the last grant may have come after the last release

@@ -146,11 +146,13 @@ class Service:
     def __init__(self, history: History, evidence: Evidence, bound_s: float) -> None:
         self.history = history
         self.evidence = evidence
+        self.facts = Facts(evidence.facts)
         self.bound_s = bound_s
         self.bound_ns = round(bound_s * NS)
         self.started_ns = history.start_ns
         self.ended_ns = history.end_ns.items
         self.is_ok: Booleans = history.outcome == OK_CODE
+        self.is_fail: Booleans = history.outcome == FAIL_CODE
         self.has_unknown_outcome: Booleans = history.outcome == INFO_CODE
         self.meter = LoadMeter(evidence)
         self.faults = fault_lives(evidence.faults)
@@ -158,6 +160,7 @@ class Service:
         self.retry_start_ns = evidence.phase_start_ns("retry") or NEVER
         self.is_final: Booleans = self.started_ns >= self.final_start_ns
         """The final reads and the retries."""
+        self.is_retry: Booleans = self.started_ns >= self.retry_start_ns
         self.has_ended = history.end_ns.present
         self.meanings = Meanings.of(evidence.facts)
         self.final_record = FinalRecord.from_facts(evidence.facts)
@@ -285,10 +288,9 @@ class Service:
 
         That is `PROMPT_S` or half the timeout of operations, whichever is less, times the pace.
         """
-        facts = Facts(self.evidence.facts)
-        timeout_s = facts.operation_timeout_s
-        if timeout_s is not None and facts.has_pace and facts.pace is not None:
-            return min(PROMPT_S, timeout_s / 2) * facts.pace * NS
+        timeout_s = self.facts.operation_timeout_s
+        if timeout_s is not None and self.facts.has_pace and self.facts.pace is not None:
+            return min(PROMPT_S, timeout_s / 2) * self.facts.pace * NS
         return PROMPT_S * NS
 
     def _locate(self, rows: Integers | slice, periods: Sequence[QuietPeriod]) -> Integers:
@@ -314,10 +316,9 @@ class Service:
     @cached_property
     def node_indexes(self) -> Integers:
         """A number for the node of each operation's client, also if a leader answered it."""
-        facts = Facts(self.evidence.facts)
         # A process number modulo the concurrency is its client. Clients get the nodes in turn.
-        nodes = facts.client_nodes or [None]
-        indexes = self.history.process % (facts.concurrency or 1) % len(nodes)
+        nodes = self.facts.client_nodes or [None]
+        indexes = self.history.process % (self.facts.concurrency or 1) % len(nodes)
         # A test's own driver has no such place, so its calls count for the node that they name.
         if read_transcript(self.evidence.facts) is not None:
             for row in np.flatnonzero(self.history.process >= FIRST_RECORDED_PROCESS).tolist():
@@ -328,8 +329,7 @@ class Service:
     @cached_property
     def node_masks(self) -> Mapping[str, Booleans]:
         """The operations of each node's clients; empty if the run did not record its clients."""
-        facts = Facts(self.evidence.facts)
-        nodes = (facts.client_nodes or ())[: max(0, facts.concurrency or 0)]
+        nodes = (self.facts.client_nodes or ())[: max(0, self.facts.concurrency or 0)]
         return {str(node): self.node_indexes == index for index, node in enumerate(nodes)}
 
     def rank_nodes(self, rows: Integers, has_failed: Booleans) -> Mapping[str, Integers]:
@@ -361,6 +361,11 @@ class Service:
     def sort_by_key(self, rows: Integers) -> Integers:
         """Return operations with those of each key together, and otherwise in the same order."""
         return rows[np.argsort(self.key_codes[rows], kind="stable")]
+
+    def group_by_key(self, rows: Integers) -> list[Integers]:
+        """Return the operations of each key, in the same order."""
+        rows = self.sort_by_key(rows)
+        return np.split(rows, np.flatnonzero(np.diff(self.key_codes[rows])) + 1)
 
     def select(self, kind: str | None, node: str | None) -> Booleans:
         """Return the operations of a kind at a node; None stands for all."""
@@ -419,7 +424,7 @@ class Service:
     @cached_property
     def on_unused_keys(self) -> Booleans:
         """The operations on keys that no other operation can have changed, such as a new lock."""
-        may_change = self.history.took_effect | (self.history.outcome == INFO_CODE)
+        may_change = self.history.may_take_effect
         _, key_indexes = np.unique(self.key_codes, return_inverse=True)
         changes_by_key = np.bincount(key_indexes, weights=may_change)
         changes_by_others = changes_by_key[key_indexes] - may_change
@@ -512,7 +517,7 @@ class Service:
             for outcome in list_outage_outcomes(function, marks_refusals=self.marks_refusals(kind)):
                 failed |= is_kind & (self.history.outcome == _CODES[outcome])
             if self.must_retries_succeed(kind):
-                failed |= is_kind & ~self.is_ok & (self.started_ns >= self.retry_start_ns)
+                failed |= is_kind & ~self.is_ok & self.is_retry
             if self._must_grant_new_locks(kind):
                 failed |= self._select_refused_new_locks(kind)
 
@@ -527,7 +532,7 @@ class Service:
         # Older runs, which have no retries, count every refusal as a proper answer.
         if not takes_lock(self.meanings[kind]) or legacy.accepts_refusals(self.evidence):
             return False
-        change_rows = np.flatnonzero(self.history.took_effect | (self.history.outcome == INFO_CODE))
+        change_rows = np.flatnonzero(self.history.may_take_effect)
         _, first_on_each_key = np.unique(self.key_codes[change_rows], return_index=True)
         is_success = self.kind_masks[kind] & self.is_ok
         return bool(is_success[change_rows[first_on_each_key]].any())
@@ -537,7 +542,7 @@ class Service:
         requests = self.kind_masks[kind] & self.is_final & self.on_unused_keys
         if not self.must_retries_succeed(kind):
             # These retries come from resuming the load, which may ask for anything.
-            requests &= self.started_ns < self.retry_start_ns
+            requests &= ~self.is_retry
         return requests & ~self.history.took_effect
 
     @property
@@ -741,10 +746,11 @@ class Service:
             chance = self.estimate_chance(rows, self.select(kind, node), worked_ns)
         is_relapse = worked_ns > self.healed_ns
         first_failure_ns = int(self.started_ns[rows[0]])
-        if self._suggests_outage_since_healing(first_failure_ns) and not is_relapse:
-            from_ns = self.healed_ns
-        else:
-            from_ns = first_failure_ns
+        # The bound counts from the healing if the failures began before the final phase, or during
+        # the final reads of a system that has reported that it had not settled. A later failure
+        # gets a whole bound of its own.
+        late_ns = self.retry_start_ns if self.is_unsettled_but_serving else self.final_start_ns
+        from_ns = first_failure_ns if is_relapse or first_failure_ns >= late_ns else self.healed_ns
         outage = self.build_outage(kind, node, rows, self.quiet_periods[-1], from_ns, chance=chance)
         return replace(outage, is_relapse=is_relapse)
 
@@ -774,20 +780,10 @@ class Service:
             keys=keys,
         )
 
-    def _suggests_outage_since_healing(self, first_failure_ns: int) -> bool:
-        """Return whether a failure came so early that the bound may count from the healing.
-
-        That holds before the final phase. It also holds during the final reads if the system has
-        reported that it had not settled. A later failure gets a whole bound of its own.
-        """
-        if self.is_unsettled_but_serving:
-            return first_failure_ns < self.retry_start_ns
-        return first_failure_ns < self.final_start_ns
-
     def is_final_read_outage(self, outage: Outage) -> bool:
         """Return whether an outage is that of a key which the first final reads could not read."""
         is_of_key = outage.keys is not None and outage.node is None and not outage.is_stuck_lock
-        return is_of_key and bool(self.started_ns[outage.rows[-1]] < self.retry_start_ns)
+        return is_of_key and not self.is_retry[outage.rows[-1]]
 
     def estimate_chance(self, rows: Integers, group: Booleans, until_ns: int) -> float:
         """Return how likely these failures in a row are, by their group's operations until a time.

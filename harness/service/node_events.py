@@ -11,7 +11,6 @@ from collections.abc import Collection
 from functools import cached_property
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import find_erased_nodes, nodes_hit
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.service.model import NEVER, Service
@@ -36,12 +35,11 @@ class NodeEvents:
     @cached_property
     def exempt(self) -> set[str]:
         """The nodes that need not serve after healing: the test or the user has said so."""
-        may_stop = Facts(self._service.evidence.facts).stops_on_corruption
         return {
             *self.removed,
             *self.left_cluster,
             *self._service.stopped_nodes,
-            *(self.damaged if may_stop else ()),
+            *(self.damaged if self._service.facts.stops_on_corruption else ()),
         }
 
     def explain_too_many_stopped(self) -> str | None:
@@ -66,7 +64,7 @@ class NodeEvents:
         """The nodes that the workload itself may have taken out of the cluster."""
         service = self._service
         # A workload may have an operation that removes a node, whose name is the operation's key.
-        kind = Facts(service.evidence.facts).leave_operation
+        kind = service.facts.leave_operation
         if kind is None or kind not in service.kind_masks:
             return ()
         leaves = service.history.take(service.kind_masks[kind])
@@ -83,11 +81,11 @@ class NodeEvents:
     @cached_property
     def exited(self) -> set[str]:
         """The nodes whose logs show that a daemon exited by itself at some time."""
-        nodes = set()
-        for log in self._service.evidence.logs or ():
-            if any(mark in piece for piece in log.pieces() for mark in _EXIT_MARKS):
-                nodes.add(log.node)
-        return nodes
+        return {
+            log.node
+            for log in self._service.evidence.logs or ()
+            if any(mark in piece for piece in log.pieces() for mark in _EXIT_MARKS)
+        }
 
 
 def explain_failed_disks(service: Service, at_ns: int = NEVER) -> str | None:

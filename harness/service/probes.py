@@ -44,7 +44,7 @@ class Probe:
     node: str | None = None
     """None if any node will do."""
     keys: frozenset[str] = frozenset()
-    """The keys on which it must succeed, in canonical form; empty if any key will do."""
+    """The keys on which it must succeed, in canonical form; empty if any will do, or with steps."""
     steps: Sequence[Invocation] = ()
     """The exact operations of each attempt. If this is empty, the workload chooses them."""
 
@@ -127,8 +127,7 @@ def plan_stuck_lock_probes(checklist: Checklist) -> Iterator[Probe]:
     for outage in outages[:EXAMPLES]:
         acquire = checklist.service.get_invocation(int(outage.rows[-1]))
         release = Invocation(RELEASE.name, acquire.key)
-        keys = frozenset(map(canonical, outage.keys or ()))
-        yield Probe(acquire.f, [acquire], keys=keys, steps=[acquire, release])
+        yield Probe(acquire.f, [acquire], steps=[acquire, release])
 
 
 def plan_struck_key_probes(service: Service) -> Iterator[Probe]:

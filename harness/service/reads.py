@@ -6,7 +6,7 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans
 from splitbrain.core.value import canonical
-from splitbrain.service.model import Service
+from splitbrain.service.model import Service, keep_last_of_each
 
 
 def count_unread_keys(service: Service) -> tuple[int, int]:
@@ -16,10 +16,9 @@ def count_unread_keys(service: Service) -> tuple[int, int]:
         rows = np.flatnonzero(selected)
         if all(service.meanings[f].keys == "key" for f in service.history.functions):
             # No keys are in arguments, so one operation on each key is enough, and much faster.
-            _, first_on_key = np.unique(service.key_codes[rows], return_index=True)
-            rows = rows[first_on_key]
+            rows = keep_last_of_each(rows, service.key_codes)
         return {canonical(key) for row in rows.tolist() for key in service.list_keys(row)}
 
     written = collect_keys(service.is_write & service.history.took_effect & ~service.is_final)
-    read = collect_keys(service.is_final & (service.started_ns < service.retry_start_ns))
+    read = collect_keys(service.is_final & ~service.is_retry)
     return len(written - read), len(written)

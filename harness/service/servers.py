@@ -21,7 +21,6 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.episode import failover_s
-from splitbrain.core.facts import Facts
 from splitbrain.service.chance import Tally, estimate_chance
 from splitbrain.service.kinds import LEAST_SAMPLE
 from splitbrain.service.model import NEVER, NS, Outage, Service
@@ -33,124 +32,125 @@ SERVING_SHARE = 0.6
 it, and so does a node that leads only one of several shards."""
 
 
+def _list_baselines(service: Service, kind: str) -> list[Integers]:
+    """Return the operations before the faults of a kind, of similar kinds, and of all kinds.
+
+    Kinds are similar if both only read, or both do not. A rare kind needs the wider baselines.
+    """
+    is_similar = service.is_read == service.meanings[kind].only_reads
+    selections = (service.kind_masks[kind], is_similar, service.has_ended)
+    return [np.flatnonzero(selected & service.is_before_faults) for selected in selections]
+
+
+def find_baseline(service: Service, kind: str) -> Integers:
+    """Return the narrowest baseline of a kind in which every node was asked often enough."""
+    nodes = service.node_masks.values()
+    own, similar, widest = _list_baselines(service, kind)
+    for rows, least_size in ((own, LEAST_SAMPLE), (similar, 1)):
+        if len(rows) >= least_size and all(at_node[rows].any() for at_node in nodes):
+            return rows
+    return widest
+
+
+def _count_servers(service: Service, rows: Integers) -> int:
+    # Mark the operations at a node that has answered them on their key, or on any key.
+    answered = rows[service.is_proper_reply[rows]]
+    keys = service.key_codes[rows]
+    is_at_primary = np.zeros(len(rows), np.bool_)
+    is_at_server = np.zeros(len(rows), np.bool_)
+    served_keys: list[int] = []
+    for at_node in service.node_masks.values():
+        own_keys = np.unique(service.key_codes[answered[at_node[answered]]])
+        is_at_primary |= at_node[rows] & np.isin(keys, own_keys)
+        is_at_server |= at_node[rows] & bool(len(own_keys))
+        served_keys += own_keys.tolist()
+
+    has_one_server_per_key = len(served_keys) == len({*served_keys})
+    is_at_other = ~is_at_primary & np.isin(keys, served_keys)
+    if has_one_server_per_key and _are_followers(
+        service, rows[is_at_other], rows[is_at_primary], choices=len(served_keys)
+    ):
+        return 1
+    return sum(
+        not _are_followers(service, rows[at_node[rows] & ~is_at_server], rows[is_at_server], 1)
+        for at_node in service.node_masks.values()
+    )
+
+
+def _are_followers(service: Service, refused: Integers, at_servers: Integers, choices: int) -> bool:
+    """Return whether so many failures in a row are unlike those of the nodes that serve.
+
+    choices: how many of these nodes' answers were used to choose them, and so prove nothing.
+    """
+    failures, attempts = Tally.of(~service.is_proper_reply[at_servers])
+    usual = Tally(failures, max(failures, attempts - choices))
+    return estimate_chance(Tally(len(refused), len(refused)), usual) <= FOLLOWER_CHANCE
+
+
+def _list_weak_nodes(service: Service, kind: str) -> Collection[str]:
+    """Return the nodes that were not seen to answer most requests before the faults."""
+    rows = find_baseline(service, kind)
+    return [
+        node
+        for node, at_node in service.node_masks.items()
+        if service.is_proper_reply[rows[at_node[rows]]].sum() <= SERVING_SHARE * at_node[rows].sum()
+    ]
+
+
+def list_others(service: Service, outage: Outage) -> dict[str, Sequence[str]]:
+    """Return the nodes that served meanwhile, for each failing kind that had any."""
+    # Look from the start of the outage, or of the final phase if that is earlier, until the
+    # node answered again or the next fault began.
+    from_ns = min(outage.from_ns, service.final_start_ns)
+    until_ns = min(outage.served_again_ns or NEVER, outage.period.until_ns)
+    served = service.is_proper_reply & (service.started_ns >= from_ns)
+    served &= (service.ended_ns <= until_ns) & ~service.node_masks[str(outage.node)]
+    return {
+        kind: [node for node, at_node in service.node_masks.items() if at_node[rows].any()]
+        for kind, is_kind in service.kind_masks.items()
+        if is_kind[outage.rows].any() and (rows := is_kind & served).any()
+    }
+
+
+def may_have_swapped_parts(service: Service, outage: Outage) -> bool:
+    """Return whether a former follower may serve now, or this node may have been one."""
+    is_meanwhile = service.started_ns >= outage.from_ns
+    unasked = [node for node, at in service.node_masks.items() if not at[is_meanwhile].any()]
+    others_by_kind = list_others(service, outage)
+    at_node = service.node_masks[str(outage.node)]
+    was_silent = not service.is_proper_reply[at_node & service.is_before_faults].any()
+    return bool(others_by_kind) and all(
+        was_silent or not {*others, *unasked}.isdisjoint(_list_weak_nodes(service, kind))
+        for kind, others in others_by_kind.items()
+    )
+
+
 class Servers:
-    """Which nodes of one run served what."""
+    """The questions that need the count of servers before the faults, which is costly."""
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._are_followers_declared = Facts(service.evidence.facts).followers_refuse
+        self._are_followers_declared = service.facts.followers_refuse
         self.count_before_faults = cache(self._count_before_faults)
-
-    # Before the faults.
-
-    def _list_baselines(self, kind: str) -> list[Integers]:
-        """Return the operations before the faults of a kind, of similar kinds, and of all kinds.
-
-        Kinds are similar if both only read, or both do not. A rare kind needs the wider baselines.
-        """
-        service = self._service
-        is_similar = service.is_read == service.meanings[kind].only_reads
-        selections = (service.kind_masks[kind], is_similar, service.has_ended)
-        return [np.flatnonzero(selected & service.is_before_faults) for selected in selections]
-
-    def find_baseline(self, kind: str) -> Integers:
-        """Return the narrowest baseline of a kind in which every node was asked often enough."""
-        nodes = self._service.node_masks.values()
-        own, similar, widest = self._list_baselines(kind)
-        for rows, least_size in ((own, LEAST_SAMPLE), (similar, 1)):
-            if len(rows) >= least_size and all(at_node[rows].any() for at_node in nodes):
-                return rows
-        return widest
 
     def _count_before_faults(self, kind: str) -> int:
         """Return how many nodes served a kind of operation on the same key."""
-        if self._are_followers_declared and self._list_weak_nodes(kind):
+        if self._are_followers_declared and _list_weak_nodes(self._service, kind):
             return 1
-        return min(map(self._count_servers, self._list_baselines(kind)))
-
-    def _count_servers(self, rows: Integers) -> int:
-        service = self._service
-        # Mark the operations at a node that has answered them on their key, or on any key.
-        answered = rows[service.is_proper_reply[rows]]
-        keys = service.key_codes[rows]
-        is_at_primary = np.zeros(len(rows), np.bool_)
-        is_at_server = np.zeros(len(rows), np.bool_)
-        served_keys: list[int] = []
-        for at_node in service.node_masks.values():
-            own_keys = np.unique(service.key_codes[answered[at_node[answered]]])
-            is_at_primary |= at_node[rows] & np.isin(keys, own_keys)
-            is_at_server |= at_node[rows] & bool(len(own_keys))
-            served_keys += own_keys.tolist()
-
-        has_one_server_per_key = len(served_keys) == len({*served_keys})
-        is_at_other = ~is_at_primary & np.isin(keys, served_keys)
-        if has_one_server_per_key and self._are_followers(
-            rows[is_at_other], rows[is_at_primary], choices=len(served_keys)
-        ):
-            return 1
-        return sum(
-            not self._are_followers(rows[at_node[rows] & ~is_at_server], rows[is_at_server], 1)
-            for at_node in service.node_masks.values()
+        return min(
+            _count_servers(self._service, rows) for rows in _list_baselines(self._service, kind)
         )
-
-    def _are_followers(self, refused: Integers, at_servers: Integers, choices: int) -> bool:
-        """Return whether so many failures in a row are unlike those of the nodes that serve.
-
-        choices: how many of these nodes' answers were used to choose them, and so prove nothing.
-        """
-        failures, attempts = Tally.of(~self._service.is_proper_reply[at_servers])
-        usual = Tally(failures, max(failures, attempts - choices))
-        return estimate_chance(Tally(len(refused), len(refused)), usual) <= FOLLOWER_CHANCE
-
-    def _list_weak_nodes(self, kind: str) -> Collection[str]:
-        """Return the nodes that were not seen to answer most requests before the faults."""
-        service = self._service
-        rows = self.find_baseline(kind)
-        return [
-            node
-            for node, at_node in service.node_masks.items()
-            if service.is_proper_reply[rows[at_node[rows]]].sum()
-            <= SERVING_SHARE * at_node[rows].sum()
-        ]
 
     # During the outage of a node.
 
-    def list_others(self, outage: Outage) -> dict[str, Sequence[str]]:
-        """Return the nodes that served meanwhile, for each failing kind that had any."""
-        service = self._service
-        # Look from the start of the outage, or of the final phase if that is earlier, until the
-        # node answered again or the next fault began.
-        from_ns = min(outage.from_ns, service.final_start_ns)
-        until_ns = min(outage.served_again_ns or NEVER, outage.period.until_ns)
-        served = service.is_proper_reply & (service.started_ns >= from_ns)
-        served &= (service.ended_ns <= until_ns) & ~service.node_masks[str(outage.node)]
-        return {
-            kind: [node for node, at_node in service.node_masks.items() if at_node[rows].any()]
-            for kind, is_kind in service.kind_masks.items()
-            if is_kind[outage.rows].any() and (rows := is_kind & served).any()
-        }
-
     def has_swapped_parts(self, outage: Outage) -> bool:
         """Return whether as many nodes serve as before the faults, although this one does not."""
-        others_by_kind = self.list_others(outage)
+        others_by_kind = list_others(self._service, outage)
         are_enough = all(
             len(others) >= max(self.count_before_faults(kind), self._count_side_by_side(kind))
             for kind, others in others_by_kind.items()
         )
         return bool(others_by_kind) and are_enough and not self.still_leads(outage)
-
-    def may_have_swapped_parts(self, outage: Outage) -> bool:
-        """Return whether a former follower may serve now, or this node may have been one."""
-        service = self._service
-        is_meanwhile = service.started_ns >= outage.from_ns
-        unasked = [node for node, at in service.node_masks.items() if not at[is_meanwhile].any()]
-        others_by_kind = self.list_others(outage)
-        at_node = service.node_masks[str(outage.node)]
-        was_silent = not service.is_proper_reply[at_node & service.is_before_faults].any()
-        return bool(others_by_kind) and all(
-            was_silent or not {*others, *unasked}.isdisjoint(self._list_weak_nodes(kind))
-            for kind, others in others_by_kind.items()
-        )
 
     def still_leads(self, outage: Outage) -> bool:
         """Return whether a failing node shows in the final phase that it is no follower.
