@@ -149,3 +149,16 @@ def test_the_end_of_a_shared_test_ends_its_objectives_and_awaits_its_operations(
 )
 def test_a_report_says_how_an_operation_has_ended(fields, is_read, text):
     assert describe_completion(Complete(invoke=0, time_ns=0, **fields), is_read=is_read) == text
+
+
+@pytest.mark.parametrize(("count", "text"), [(1, "1 operation"), (2, "2 operations")])
+def test_a_wait_that_has_succeeded_says_for_how_many_operations(count, text):
+    run = Run()
+    run.steps.pacer.outage_proof_s = 5
+    steering = run.steps.workers.steering
+    steering.on_completion = ()
+    waiting = run.steps.await_operations(AwaitOperations(count))
+    next(waiting)
+    for invoke in range(3):
+        steering.on_completion[0](Mock(), Mock(), Complete(invoke=invoke, outcome="ok", time_ns=0))
+    assert finish(waiting).text == f"{text} succeeded"

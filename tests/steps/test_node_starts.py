@@ -10,7 +10,7 @@ import pytest
 from made_hosts import SPEC, START_S, Clock, finish, make_cluster, tolerate_one
 
 from splitbrain import StepError, System, UsageError
-from splitbrain.controller.script.daemon_steps import STEADY_S, DaemonSteps, KeptDown
+from splitbrain.controller.script.daemon_steps import DaemonSteps, KeptDown
 from splitbrain.controller.script.node_setup import NodeSetup
 from splitbrain.core.log_marks import ACTION_MARK, EXPECTED_EXIT_MARK
 from splitbrain.core.operating import KeepDown, Parcel, PutFile, SpecChange, StartNodes
@@ -137,7 +137,7 @@ def test_an_exit_is_reported_without_waiting_for_the_nodes_that_need_it():
     assert run.daemons.starting(["n2"])
 
 
-@pytest.mark.parametrize(("is_idle", "watched_s"), [(True, 0), (False, STEADY_S)])
+@pytest.mark.parametrize(("is_idle", "watched_s"), [(True, 0), (False, 0.5)])
 def test_a_started_daemon_is_watched_for_a_moment_unless_it_is_idle(is_idle, watched_s):
     run = Run("n1")
     run.daemons.is_idle = is_idle

@@ -31,7 +31,8 @@ class Machine:
         self.lender = SocketLender(folder, cluster, lambda: self.specs)
         self.relay = relay.Relay(folder, {"n1": "127.0.77.1"})
 
-    def _list(self, *_arguments, **_options):
+    def _list(self, _argv, *, timeout_s, check):
+        self.limit_s = timeout_s
         lines = (f"0: 00000000:{port:04X} 00000000:0000 0A\n" for port in self.listed)
         return Mock(stdout="".join(lines).encode())
 
@@ -157,3 +158,8 @@ def test_only_valid_destinations_of_a_cluster_are_redirected(monkeypatch, family
     monkeypatch.setattr(socket_hooks, "port_owners", {8080: owner})
     send_to = socket_hooks._add_redirection(lambda _driver, *arguments: arguments)
     assert send_to(Mock(family=family), b"data", 0, given) == (b"data", 0, used or given)
+
+
+def test_a_slow_node_gets_more_time_to_list_its_ports_since_a_timeout_ends_its_connection(machine):
+    machine.relay.open("n1", ALIAS)
+    assert machine.limit_s > 10 * machine.lender.cluster.topology.pace
