@@ -16,9 +16,9 @@ range, in main.apply < main.run".
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from itertools import takewhile
 
 from splitbrain.checkers.every_run.log_messages import (
     normalise_message,
@@ -110,22 +110,6 @@ class Crash:
         return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
-class _Headline(NamedTuple):
-    """The beginning of a report, before its stack."""
-
-    message: str
-    place: str | None = None
-    """The function or file that the headline names, if any."""
-    line_count: int = 1
-
-
-class _Error(NamedTuple):
-    """One exception in a chain, with the program's own functions on its stack."""
-
-    message: str
-    frames: tuple[str, ...]
-
-
 def read_crash(logged: Sequence[str]) -> Crash:
     """Return the crash whose report begins with the first of these lines of a log."""
     if structured := _parse_json_report(logged[0]):
@@ -159,26 +143,29 @@ def _parse_stack_report(lines: Sequence[str], *, as_in_0_5: bool) -> Crash:
     is_signal = FATAL_SIGNAL.search(headline.message)
     has_late_stack = is_signal or _JAVA_EXCEPTION.search(headline.message)
     max_gap = _LINES_BEFORE_LATE_STACK if has_late_stack and not as_in_0_5 else _LINES_BEFORE_STACK
+    following = takewhile(_may_continue_report, lines[headline.length :])
     if _SANITIZER.search(lines[0]):
-        length = _measure_sanitizer_report(lines, headline.line_count)
+        length = _measure_sanitizer_report(following, headline.length)
     else:
-        length = _measure_report(lines, headline.line_count, max_gap)
+        length = _measure_report(following, headline.length, max_gap)
 
-    body = lines[headline.line_count : length]
+    body = lines[headline.length : length]
     message, frames = _find_root_cause(headline.message, body, as_in_0_5=as_in_0_5)
 
-    if place := headline.place:
+    if place := headline.frames:
         # Release 0.5 did not set RUST_BACKTRACE, so it never saw the stack of a Rust panic.
         lacks_stack = not frames or (as_in_0_5 and "panicked at " in lines[0])
         if lacks_stack:
-            frames = (place,)
+            frames = place
         elif _C_ASSERTION.search(lines[0]):
             # A failed assertion names its function exactly, so that comes first.
-            frames = (place, *(name for name in frames if name != place))
+            frames = (*place, *(name for name in frames if name not in place))
     return Crash(message, frames, length, _find_source_line(lines[:length], frames))
 
 
-def _find_root_cause(message: str, body: Sequence[str], *, as_in_0_5: bool) -> _Error:
+def _find_root_cause(
+    message: str, body: Sequence[str], *, as_in_0_5: bool
+) -> tuple[str, tuple[str, ...]]:
     """Return the last "Caused by" of Java in the lines after a headline, or else its own error.
 
     A cause omits the frames that it shares with the exception before it. If none of the program's
@@ -198,26 +185,27 @@ def _find_root_cause(message: str, body: Sequence[str], *, as_in_0_5: bool) -> _
             current_stack.append(frame)
         elif not line.strip() and select_functions(current_stack):
             break  # the stacks of other threads follow after a blank line
-    return _Error(message, select_functions(current_stack) or earlier_functions)
+    return message, select_functions(current_stack) or earlier_functions
 
 
-def _parse_headline(lines: Sequence[str]) -> _Headline:
+def _parse_headline(lines: Sequence[str]) -> Crash:
+    """Return the part of a report before its stack. Its frame is the function or file it names."""
     first_line = lines[0]
     second_line = lines[1].strip() if len(lines) > 1 else ""
     if "panicked at " in first_line:
         return _parse_rust_headline(lines)
     if assertion := _C_ASSERTION.search(first_line):
         # Take the name out of a declaration such as "char *find(int)".
-        function = assertion["function"].partition("(")[0].rpartition(" ")[2]
-        return _Headline(assertion["message"], place=function.lstrip("*&"))
+        function = assertion["function"].partition("(")[0].rpartition(" ")[2].lstrip("*&")
+        return Crash(assertion["message"], (function,) if function else ())
     if sanitizer := _SANITIZER.search(first_line):
-        return _Headline(sanitizer[0])
+        return Crash(sanitizer[0])
     if second_line.startswith("what():"):  # the message of an uncaught exception of C++
-        return _Headline(f"{first_line}: {second_line.removeprefix('what():')}", line_count=2)
-    return _Headline(_NOISE.sub("", first_line) or first_line)
+        return Crash(f"{first_line}: {second_line.removeprefix('what():')}", length=2)
+    return Crash(_NOISE.sub("", first_line) or first_line)
 
 
-def _parse_rust_headline(lines: Sequence[str]) -> _Headline:
+def _parse_rust_headline(lines: Sequence[str]) -> Crash:
     """Read "panicked at src/log.rs:7:5:", which the message follows in this line or the next.
 
     Before Rust 1.73 the form was "panicked at 'message', src/log.rs:7:5".
@@ -226,15 +214,15 @@ def _parse_rust_headline(lines: Sequence[str]) -> _Headline:
         file = _cut_to_crate(panic["file"])
         message = panic["message"] or lines[0][panic.end() :].strip()
         if message or len(lines) == 1 or _NEXT_REPORT.match(lines[1]):
-            return _Headline(f"panic: {message}", file)
-        return _Headline(f"panic: {lines[1]}", file, line_count=2)
+            return Crash(f"panic: {message}", (file,))
+        return Crash(f"panic: {lines[1]}", (file,), length=2)
 
     # A quoted message of the old form may span several lines. The file follows its last one.
     message = "panic: " + lines[0].partition("panicked at ")[2].removeprefix("'")
     for count, line in enumerate(lines[: 1 + _LINES_BEFORE_STACK], 1):
         if place := re.search(r"', ([^\s:]+):\d+:\d+$", line):
-            return _Headline(message, _cut_to_crate(place[1]), line_count=count)
-    return _Headline(message)
+            return Crash(message, (_cut_to_crate(place[1]),), length=count)
+    return Crash(message)
 
 
 def _cut_to_crate(path: str) -> str:
@@ -265,22 +253,20 @@ def _list_frame_texts(report: Sequence[str], function: str) -> list[str]:
     return texts
 
 
-def _begins_next_report(line: str) -> bool:
-    return bool(_NEXT_REPORT.search(line)) and not line.startswith((" ", "\t", "Caused by"))
+def _may_continue_report(line: str) -> bool:
+    return not _NEXT_REPORT.search(line) or line.startswith((" ", "\t", "Caused by"))
 
 
-def _measure_sanitizer_report(lines: Sequence[str], headline_length: int) -> int:
+def _measure_sanitizer_report(following: Iterable[str], headline_length: int) -> int:
     """Return the number of lines of a sanitizer's report, which has prose between its stacks."""
     length = headline_length
-    for line_number, line in enumerate(lines[headline_length:], headline_length + 1):
-        if _begins_next_report(line):
-            break
+    for line_number, line in enumerate(following, headline_length + 1):
         if parse_frame(line) or line.startswith(("SUMMARY: ", "Shadow byte")):
             length = line_number
     return length
 
 
-def _measure_report(lines: Sequence[str], headline_length: int, max_gap: int) -> int:
+def _measure_report(following: Iterable[str], headline_length: int, max_gap: int) -> int:
     """Return the number of lines up to the end of the stacks that follow a headline.
 
     Other output may be mixed into a report. The *gap* is the number of such lines since the last
@@ -292,9 +278,7 @@ def _measure_report(lines: Sequence[str], headline_length: int, max_gap: int) ->
     allowed_gap = max_gap
     has_frames = False
 
-    for line_number, line in enumerate(lines[headline_length:], headline_length + 1):
-        if _begins_next_report(line):
-            break
+    for line_number, line in enumerate(following, headline_length + 1):
         if parse_frame(line):
             length = line_number
             gap = 0
@@ -325,7 +309,8 @@ def _parse_python_report(lines: Sequence[str], *, as_in_0_5: bool) -> Crash:
     A". Release 0.5 named only B.
     """
     length = StackTrace.parse(lines).length
-    (message, frames), handled = _follow_python_chain(lines[:length])
+    error, handled = _follow_python_chain(lines[:length])
+    message, frames = error.message, error.frames
     if handled is not None and not as_in_0_5:
         handler = f" ({frames[0]})" if frames else ""
         message = f"{message[: MESSAGE_LIMIT // 2]}{handler} while handling {handled.message}"
@@ -333,7 +318,7 @@ def _parse_python_report(lines: Sequence[str], *, as_in_0_5: bool) -> Crash:
     return Crash(message, frames, length, _find_source_line(lines[:length], frames))
 
 
-def _follow_python_chain(report: Sequence[str]) -> tuple[_Error, _Error | None]:
+def _follow_python_chain(report: Sequence[str]) -> tuple[Crash, Crash | None]:
     """Return the last error that is no wrapper, and the first error whose handler failed, if any.
 
     Python prints the oldest error first, each as frames and then an unindented message. A sentence
@@ -342,8 +327,8 @@ def _follow_python_chain(report: Sequence[str]) -> tuple[_Error, _Error | None]:
     - "The above exception was the direct cause": the next is a *wrapper*, from `raise ... from`.
     - "During handling of the above exception": a handler failed with the next error.
     """
-    error = _Error(report[0], frames=())
-    first_handled: _Error | None = None
+    error = Crash(report[0])
+    first_handled: Crash | None = None
     stack: list[Frame] = []
     is_wrapper = False
 
@@ -356,21 +341,20 @@ def _follow_python_chain(report: Sequence[str]) -> tuple[_Error, _Error | None]:
             is_wrapper = True
         elif text.startswith("During handling"):
             is_wrapper = False
-            if first_handled is None:
-                first_handled = error
+            first_handled = first_handled or error
         elif is_unindented and not _NEXT_REPORT.match(text):
             if is_wrapper:
                 error = _fill_missing_frames(error, stack)
             else:
-                error = _Error(text, list_own_functions(stack))
+                error = Crash(text, list_own_functions(stack))
             stack = []
 
     # Frames are left over if the report ends before its last message.
     return _fill_missing_frames(error, stack), first_handled
 
 
-def _fill_missing_frames(error: _Error, stack: Sequence[Frame]) -> _Error:
-    return error if error.frames else _Error(error.message, list_own_functions(stack))
+def _fill_missing_frames(error: Crash, stack: Sequence[Frame]) -> Crash:
+    return error if error.frames else Crash(error.message, list_own_functions(stack))
 
 
 def _parse_json_report(line: str) -> Crash | None:
