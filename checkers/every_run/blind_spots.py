@@ -36,10 +36,8 @@ def add_blind_spots(
     if errors := rare_errors(history, evidence):
         verdict = replace(verdict, stats={**verdict.stats, "rare_errors": errors})
 
+    verdict = verdict.with_rules(find_damage_in_history(history, lives))
     # `apply` records a rule in the verdict once for each text. Without a text it changes nothing.
-    for rule, text in find_damage_in_history(history, lives):
-        verdict = rule.apply(verdict, text)
-
     verdict = Rule.UNREACHED_NODE.apply(verdict, *warn_of_unreached_nodes(history, evidence, load))
     verdict = Rule.UNWATCHED_PARTITION.apply(verdict, *_describe_unwatched_partitions(lives))
 

@@ -15,6 +15,7 @@ import re
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 
 from splitbrain.checkers.every_run.crash_reports import FATAL_SIGNAL, Crash, read_crash
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT, strip_prefix
@@ -30,10 +31,12 @@ _REPORT_LINES = 200
 """How many lines of a crash report are read: enough to reach the innermost stack frames."""
 _HANDLER_LINES = 2_000
 """How many lines of diagnostics a signal handler may print after its stack."""
-_SIGNAL_STATUS_BASE = 128
-"""Shells and container engines report death by signal N as the exit status 128 + N."""
 _SIGNALS = {4: "SIGILL", 6: "SIGABRT", 7: "SIGBUS", 8: "SIGFPE", 11: "SIGSEGV", 13: "SIGPIPE"}
 """The names of fatal signals, by their numbers on the nodes, which run Linux."""
+_SIGNAL_BY_STATUS: dict[int | None, str] = {
+    status: name for number, name in _SIGNALS.items() for status in (-number, 128 + number)
+}
+"""Death by signal N is the exit status -N, or 128 + N from shells and container engines."""
 
 _MARK = re.compile(
     r"splitbrain: (?:it|the container) ended by itself(?! with status 1(?:37|43))"
@@ -82,14 +85,15 @@ def find_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
     exits: list[Exit] = []
     output: deque[str] = deque(maxlen=_KEPT_LINES)  # the lines since the last exit
     line_number = 0
-    last_mark: re.Match[str] | None = None
+    last_mark = None  # its kind, "status" or "restart"
     for line_number, line in enumerate(log_lines(log), 1):
         mark = _MARK.search(line)
         if mark is None:
             output.append(line)
             continue
 
-        if _is_restart_mark(mark) and _is_status_mark(last_mark):
+        kind = "restart" if mark["status"] is None else "status"
+        if kind == "restart" and last_mark == "status":
             # This exit is already listed. A blank line keeps the line numbers right.
             output.append("")
         else:
@@ -97,24 +101,16 @@ def find_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
             output.append(line[: mark.start()])
             exits.append(_build_exit([*output], line_number, mark))
             output.clear()
-        last_mark = mark
+        last_mark = kind
 
     ends_with_mark = bool(exits) and not any(map(str.strip, output))
     if has_died and not ends_with_mark:
         unmarked_exit = _build_exit([*output, ""], line_number + 1, None)
         # In a crash loop, the log may end while the next process starts. So after a restart, only a
         # stack trace shows another exit.
-        if not _is_restart_mark(last_mark) or unmarked_exit.last_words.frames:
+        if last_mark != "restart" or unmarked_exit.last_words.frames:
             exits.append(unmarked_exit)
     return exits
-
-
-def _is_status_mark(mark: re.Match[str] | None) -> bool:
-    return mark is not None and mark["status"] is not None
-
-
-def _is_restart_mark(mark: re.Match[str] | None) -> bool:
-    return mark is not None and mark["status"] is None
 
 
 def find_all_exits(log: Log, *, has_died: bool) -> Sequence[Exit]:
@@ -179,13 +175,12 @@ def _build_exit(output: Sequence[str], line: int, mark: re.Match[str] | None) ->
 
 def _find_last_messages(output: Sequence[str]) -> list[int]:
     """Return the indexes of the last few lines that are no part of a stack, the latest first."""
-    indexes: list[int] = []
-    for index in reversed(range(_find_end_before_usage(output))):
-        if not is_part_of_stack(strip_prefix(output[index]).removeprefix("# ")):
-            indexes.append(index)
-        if len(indexes) == LAST_MESSAGES:
-            break
-    return indexes
+    message_indexes = (
+        index
+        for index in reversed(range(_find_end_before_usage(output)))
+        if not is_part_of_stack(strip_prefix(output[index]).removeprefix("# "))
+    )
+    return [*islice(message_indexes, LAST_MESSAGES)]
 
 
 def _find_end_before_usage(output: Sequence[str]) -> int:
@@ -207,19 +202,12 @@ def _find_last_words(
     output: Sequence[str], message_indexes: Sequence[int], status: int | None
 ) -> Crash:
     """Return why a process ended, judging by its last messages and its exit status."""
-    signal = _name_fatal_signal(status)
-    if signal is not None:
+    if signal := _SIGNAL_BY_STATUS.get(status):
         crash = _explain_signal(signal, output, message_indexes)
         return crash.with_fallback_frames(_find_frames_at_signal(output))
     if message_indexes:
         return _read_best_message(output, message_indexes)
     return Crash("exit without output" if status is None else f"exit with status {status}")
-
-
-def _name_fatal_signal(status: int | None) -> str | None:
-    if status is None:
-        return None
-    return _SIGNALS.get(-status if status < 0 else status - _SIGNAL_STATUS_BASE)
 
 
 def _explain_signal(signal: str, output: Sequence[str], message_indexes: Sequence[int]) -> Crash:

@@ -15,7 +15,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.history import OK_CODE, History
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.service.model import select_errors
 
 TEXT_SHOWN = 200
@@ -53,10 +53,8 @@ def reports_damage(text: str) -> bool:
     return _has_word(text) and bool(_DAMAGE.search(text)) and not _HARMLESS_MENTION.search(text)
 
 
-def find_damage_in_history(
-    history: History, lives: Sequence[FaultLife]
-) -> Iterator[tuple[Rule, str]]:
-    """Yield a rule and a summary for the operations whose errors report damage.
+def find_damage_in_history(history: History, lives: Sequence[FaultLife]) -> Iterator[AppliedRule]:
+    """Yield records for the operations whose errors report damage.
 
     Operations that ended before any fault damaged files get `REPORTED_DAMAGE`, which is a warning.
     Later ones get `EXPLAINED_DAMAGE`. Crashes, power cuts and full disks do not explain such
@@ -77,7 +75,7 @@ def find_damage_in_history(
         if count := int(rows.sum()):
             error = str(history.error.value(int(rows.argmax())))[:TEXT_SHOWN]
             operations = "1 operation" if count == 1 else f"{count:,} operations"
-            yield rule, describe_damage(rule, f"{operations} ended with: {error}")
+            yield record_damage(rule, f"{operations} ended with: {error}")
 
 
 def find_damage_in_log(log: Log, lives: Sequence[FaultLife]) -> Iterator[tuple[Rule, int, str]]:
@@ -96,11 +94,11 @@ def find_damage_in_log(log: Log, lives: Sequence[FaultLife]) -> Iterator[tuple[R
             yield Rule.EXPLAINED_DAMAGE if is_explained else Rule.REPORTED_DAMAGE, number, line
 
 
-def describe_damage(rule: Rule, quote: str) -> str:
-    """Return the text with which a rule records a report of damage."""
+def record_damage(rule: Rule, quote: str) -> AppliedRule:
+    """Return the record of a report of damage under its rule."""
     if rule is Rule.EXPLAINED_DAMAGE:
-        return quote
-    return f"data may be damaged, and no fault excuses that: {quote}"
+        return rule.record(quote)
+    return rule.record(f"data may be damaged, and no fault excuses that: {quote}")
 
 
 def _has_word(text: str) -> bool:

@@ -87,7 +87,8 @@ def join_by_exit(reports: Sequence[LogMatch], alarming: Collection[str]) -> Sequ
         else:
             separate.append(report)
 
-    joined = [_join_reports(group) for group in by_exit_line.values() if group]
+    groups = filter(None, by_exit_line.values())
+    joined = [absorb_reports(min(group, key=_rank_report), group) for group in groups]
     return sorted([*separate, *joined], key=lambda report: report.line)
 
 
@@ -122,11 +123,6 @@ def _is_standalone_crash(report: LogMatch, alarming: Collection[str]) -> bool:
 def has_exit_marker(ending: Exit | None) -> bool:
     """Return whether splitbrain has written an exit into the log, with its status."""
     return ending is not None and ending.status is not None
-
-
-def _join_reports(reports: Sequence[LogMatch]) -> LogMatch:
-    """Return the report that says most about an exit, with the signatures of the others."""
-    return absorb_reports(min(reports, key=_rank_report), reports)
 
 
 def absorb_reports(best: LogMatch, reports: Sequence[LogMatch]) -> LogMatch:

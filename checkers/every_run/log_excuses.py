@@ -42,7 +42,7 @@ from splitbrain.checkers.every_run.stack_traces import (
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import AppliedRule, Rule
 
 _REQUEST_FAILED = "Exception occurred during processing of request from "
 """Written by Python's `socketserver` before a request's traceback. It goes on serving others."""
@@ -72,21 +72,17 @@ class Excuser:
         self._log = log
         self._patterns = patterns
         self._injected_errors = injected_errors
-        self._has_disk_fault = _DISK_ERROR_REGEX in injected_errors
+        self.disk_errors = [_DISK_ERROR_REGEX] if _DISK_ERROR_REGEX in injected_errors else []
+        """The patterns for lines that are no crashes, but must be added to `excused_exits`."""
 
         # Only the following attributes change during the scan.
-        self.excuses: dict[Rule, str] = {}
-        """For each rule, a quote of the first line that it has excused."""
+        self.excuses: dict[Rule, AppliedRule] = {}
+        """For each rule, a record that quotes the first line that it has excused."""
         self._resume_line = 0
         """The number of the first line after the latest stack trace that a fault explains."""
         self.excused_exits = ExcusedExits(alarming=patterns.alarming)
         """Where the disk errors are, and which exits they explain. After the scan, the checker uses
         this to drop further lines that only announce one of these exits."""
-
-    @property
-    def extra_patterns(self) -> list[Regex]:
-        """The patterns for lines that are no crashes, but must be added to `excused_exits`."""
-        return [_DISK_ERROR_REGEX] if self._has_disk_fault else []
 
     def is_already_excused(self, hit: Hit) -> bool:
         """Return whether a hit lies inside an excused stack trace, and names no defect."""
@@ -132,7 +128,7 @@ class Excuser:
         return trace if may_exit or has_survived else None
 
     def _names_injected_disk_error(self, lines: Sequence[str]) -> bool:
-        return self._has_disk_fault and matches_any(_DISK_ERROR_REGEX, lines)
+        return any(matches_any(regex, lines) for regex in self.disk_errors)
 
     def _is_harmless(self, report: Report) -> bool:
         """Return whether a report is about a client that hung up, or is declared as ordinary."""
@@ -162,4 +158,6 @@ class Excuser:
 
     def _record_excuse(self, rule: Rule, hit: Hit, summary: str = "") -> None:
         if rule not in self.excuses:
-            self.excuses[rule] = quote_line(self._log, hit.line_number, hit.text + summary)
+            self.excuses[rule] = rule.record(
+                quote_line(self._log, hit.line_number, hit.text + summary)
+            )

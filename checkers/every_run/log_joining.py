@@ -12,7 +12,7 @@ These become a single match, that of the panic, so that the crash is reported on
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 
 from splitbrain.checkers.every_run.exit_reports import REPEATED_REPORT, LogMatch
@@ -23,19 +23,15 @@ from splitbrain.checkers.every_run.log_patterns import (
 )
 
 
-def join_by_crash(matches: Iterable[LogMatch]) -> Iterator[LogMatch]:
+def join_by_crash(matches: Iterable[LogMatch]) -> list[LogMatch]:
     """Join the matches that are lines of one report, such as a panic and its signal."""
-    current: LogMatch | None = None
+    joined: list[LogMatch] = []
     for match in matches:
-        if current is None:
-            current = match
-        elif _continues(current, match):
-            current = _merge_matches(current, match)
+        if joined and _continues(joined[-1], match):
+            joined[-1] = _merge_matches(joined[-1], match)
         else:
-            yield current
-            current = match
-    if current is not None:
-        yield current
+            joined.append(match)
+    return joined
 
 
 def _merge_matches(earlier: LogMatch, later: LogMatch) -> LogMatch:

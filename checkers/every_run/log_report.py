@@ -20,13 +20,13 @@ from splitbrain.checkers.every_run.log_messages import (
     strip_prefix,
     strip_report_prefixes,
 )
-from splitbrain.checkers.every_run.log_patterns import TRACEBACK, is_built_in
+from splitbrain.checkers.every_run.log_patterns import is_built_in
 from splitbrain.checkers.every_run.log_search import Hit
 from splitbrain.checkers.every_run.stack_frames import parse_logged_stack
+from splitbrain.checkers.every_run.stack_traces import PYTHON_HEADER
 from splitbrain.core.evidence import Log
 
 IN_MAIN_THREAD = re.compile(r"""thread ["']main["']|, in <module>$""")
-_TRACEBACK = re.compile(TRACEBACK)
 _PANIC_STATUSES = (101, -6, 134)
 """A Rust program that panics exits with 101, or aborts: SIGABRT is -6, or 134 from a shell."""
 
@@ -49,7 +49,7 @@ class Report:
 
     def summarise_exception(self) -> str:
         """Return the location and the exception of a Python traceback, or "" for other reports."""
-        return summarise_traceback(self.lines[1:]) if _TRACEBACK.match(self.lines[0]) else ""
+        return summarise_traceback(self.lines[1:]) if PYTHON_HEADER.match(self.lines[0]) else ""
 
 
 def read_report(hit: Hit, exits: Sequence[Exit]) -> Report:

@@ -67,7 +67,7 @@ class LogScan:
         matches = [self._build_match(report) for report in self._find_unexcused_reports()]
         # Only now are all excused exits known. Drop the lines that merely announce one of them.
         unexplained = (match for match in matches if not self.excuser.excused_exits.explains(match))
-        return join_by_exit([*join_by_crash(unexplained)], self._patterns.alarming)
+        return join_by_exit(join_by_crash(unexplained), self._patterns.alarming)
 
     def find_silent_crashes(self, matches: Sequence[LogMatch]) -> Iterator[LogMatch]:
         """Yield the exits by a signal such as SIGSEGV about which the daemon logged nothing."""
@@ -100,7 +100,7 @@ class LogScan:
         return find_all_exits(self._log, has_died=self._has_died)
 
     def _find_unexcused_reports(self) -> Iterator[Report]:
-        for hit in search_log(self._log, [*self._patterns.searched, *self.excuser.extra_patterns]):
+        for hit in search_log(self._log, [*self._patterns.searched, *self.excuser.disk_errors]):
             if self.excuser.is_already_excused(hit):
                 continue
             if hit.pattern == DISK_ERRORS:

@@ -32,7 +32,7 @@ from collections.abc import Mapping, Sequence
 from splitbrain.checkers.every_run.crash_reports import Crash
 from splitbrain.checkers.every_run.daemon_exits import describe_unnoticed_exits
 from splitbrain.checkers.every_run.daemon_logs import join_across_logs
-from splitbrain.checkers.every_run.damage_reports import describe_damage, find_damage_in_log
+from splitbrain.checkers.every_run.damage_reports import find_damage_in_log, record_damage
 from splitbrain.checkers.every_run.exit_reports import ABORT, ABORT_LINES, DEFECT, LogMatch
 from splitbrain.checkers.every_run.expected_exits import blank_expected_exits
 from splitbrain.checkers.every_run.log_excuses import list_injected_errors
@@ -59,7 +59,7 @@ from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.history import FAIL_CODE
-from splitbrain.core.rules import Rule
+from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown
 
@@ -126,11 +126,11 @@ class Logs(Checker):
         lives = fault_lives(evidence.faults)
 
         all_matches: list[LogMatch] = []
-        excuses: list[tuple[Rule, str]] = []
+        excuses: list[AppliedRule] = []
         for log in logs:
             scan = LogScan(log, evidence, self._patterns, list_injected_errors(log, lives))
             matches = scan.find_matches()
-            excuses += scan.excuser.excuses.items()
+            excuses += scan.excuser.excuses.values()
             all_matches += matches
             if self._parameters["patterns"] is None:  # else the user has replaced the built-in ones
                 all_matches += scan.find_silent_crashes(matches)
@@ -159,40 +159,30 @@ class Logs(Checker):
             why = f"the system never started: {anomalies[0].explanation}"
             return Rule.NEVER_STARTED.withdraw(verdict, why)
 
-        # `Rule.apply` records each text in the verdict, here as an excuse.
-        for rule, text in excuses:
-            verdict = rule.apply(verdict, text)
-
         # For the daemons without a crash, also mention damaged data and exits. The last two rules
         # only warn, and do nothing if they get no text.
         crashed = {
             (match.log.node, match.log.daemon) for match in all_matches if not match.is_survived
         }
         uncrashed = [log for log in logs if (log.node, log.daemon) not in crashed]
-        verdict = self._add_damage_reports(verdict, uncrashed, lives)
+        verdict = verdict.with_rules([*excuses, *self._record_damage(uncrashed, lives)])
         unnoticed_exits = describe_unnoticed_exits(uncrashed, evidence)
         verdict = Rule.RESTARTED_DAEMON.apply(verdict, *unnoticed_exits)
         return Rule.SURVIVED_TRACE.apply(verdict, *describe_survived_traces(groups, evidence))
 
-    def _add_damage_reports(
-        self, verdict: Verdict, logs: Sequence[Log], lives: Sequence[FaultLife]
-    ) -> Verdict:
-        """Add the first report of damaged data that a fault explains, and the first other one."""
-        applied: set[Rule] = set()
+    def _record_damage(self, logs: Sequence[Log], lives: Sequence[FaultLife]) -> list[AppliedRule]:
+        """Return the first report of damaged data that a fault explains, and the first other."""
+        first_by_rule: dict[Rule, AppliedRule] = {}
         for log in logs:
             for rule, number, line in find_damage_in_log(log, lives):
-                if rule not in applied and not self._patterns.is_ordinary([line]):
-                    applied.add(rule)
-                    verdict = rule.apply(
-                        verdict, describe_damage(rule, quote_line(log, number, line))
-                    )
-        return verdict
+                if rule not in first_by_rule and not self._patterns.is_ordinary([line]):
+                    first_by_rule[rule] = record_damage(rule, quote_line(log, number, line))
+        return [*first_by_rule.values()]
 
     def final_crash(self, log: Log, evidence: Evidence) -> Crash | None:
         """Return the crash that ended a daemon for the last time, even if a fault explains it."""
         matches = LogScan(log, evidence, self._patterns, injected_errors=()).find_matches()
-        final = [match.crash for match in matches if match.led_to_final_exit]
-        return final[0] if final else None
+        return next((match.crash for match in matches if match.led_to_final_exit), None)
 
 
 def _never_started(evidence: Evidence) -> bool:

@@ -28,7 +28,7 @@ NETWORK_ERRORS = (
 )
 """Errors from talking to a node that is cut off, down or slow, which any fault may cause."""
 
-_PYTHON_HEADER = re.compile(r"(?:\s*\+ Exception Group )?Traceback \(most recent call last\)")
+PYTHON_HEADER = re.compile(r"(?:\s*\+ Exception Group )?Traceback \(most recent call last\)")
 _CAUSE = "The above exception was the direct cause"
 _CONTEXT = "During handling of the above exception"
 _GROUP_MEMBER = re.compile(r"\s+\| \S")
@@ -50,10 +50,10 @@ class StackTrace:
     @classmethod
     def parse(cls, lines: Sequence[str]) -> StackTrace:
         """Return the stack trace that begins with the first of these lines."""
-        if _PYTHON_HEADER.match(_get_line(lines, 0)):
+        if PYTHON_HEADER.match(_get_line(lines, 0)):
             return _parse_python_traceback(lines, header_index=0)
         # For a thread, Python writes "Exception in thread NAME:" before the header.
-        if lines[0].endswith(":") and _PYTHON_HEADER.match(_get_line(lines, 1)):
+        if lines[0].endswith(":") and PYTHON_HEADER.match(_get_line(lines, 1)):
             return _parse_python_traceback(lines, header_index=1)
 
         # A Rust panic has its message in the second line. In Java and Erlang, each further line of
@@ -86,7 +86,7 @@ def _parse_python_traceback(lines: Sequence[str], header_index: int) -> StackTra
 
         link = _get_line(lines, error_index + 2)
         header_index = error_index + 4
-        has_next_header = _PYTHON_HEADER.match(_get_line(lines, header_index))
+        has_next_header = PYTHON_HEADER.match(_get_line(lines, header_index))
         if not (link.startswith((_CAUSE, _CONTEXT)) and has_next_header):
             return StackTrace(error_index + 1, tuple(errors), has_failed_handler)
         has_failed_handler |= link.startswith(_CONTEXT)
@@ -109,7 +109,7 @@ def _comes_before_error(line: str) -> bool:
     same time mix their lines, and the process may end as soon as one has printed its error.
     """
     is_indented = line.startswith(" ")
-    if _PYTHON_HEADER.match(line):
+    if PYTHON_HEADER.match(line):
         return not is_indented  # an indented header begins an exception group
     return is_indented
 
