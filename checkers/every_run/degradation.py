@@ -20,7 +20,7 @@ measures the noise behind them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise
 
 from splitbrain.analysis.controller_pause import paused_load_s, starved_s, was_in_debugger
 from splitbrain.core.effects import LASTING_EFFECTS, MILD_EFFECTS, Effect
@@ -37,10 +37,10 @@ from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import MIN_SAMPLES
 from splitbrain.service.comparison import PARTS, Comparer, Slowdown
 from splitbrain.service.exemptions import Circumstances
+from splitbrain.service.kinds import MIN_ATTEMPTS
 from splitbrain.service.model import Service
 
 LONGEST_COMPARISON_S = 30
-MIN_FAILED_ATTEMPTS = 3
 
 
 def find_degradation(evidence: Evidence, faults: Sequence[FaultLife]) -> list[AppliedRule]:
@@ -48,11 +48,8 @@ def find_degradation(evidence: Evidence, faults: Sequence[FaultLife]) -> list[Ap
     if not faults or evidence.phase_start_ns("main") is None or was_in_debugger(evidence):
         return []
     meter = LoadMeter(evidence)
-    warnings = (
-        next(_find_lasting_slowdowns(meter), None),
-        next(_find_slow_node_outages(meter, faults), None),
-    )
-    return [warning for warning in warnings if warning is not None]
+    slowdowns = islice(_find_lasting_slowdowns(meter), 1)
+    return [*slowdowns, *islice(_find_slow_node_outages(meter, faults), 1)]
 
 
 def _find_lasting_slowdowns(meter: LoadMeter) -> Iterator[AppliedRule]:
@@ -160,7 +157,7 @@ def _find_slow_node_outages(meter: LoadMeter, faults: Sequence[FaultLife]) -> It
             continue
 
         # The fault is to blame only if clients kept trying, and the system had worked just before.
-        was_tried = judged_meter.find_requests(outage.period).failed >= MIN_FAILED_ATTEMPTS
+        was_tried = judged_meter.find_requests(outage.period).failed >= MIN_ATTEMPTS
         just_before = Period(slow_period.start_ns - round(bound_s * NS), outage.period.start_ns)
         if was_tried and judged_meter.count_successes(just_before):
             yield rule.record(
@@ -204,12 +201,9 @@ def _find_lone_slow_nodes(
             # The harm may outlast healing, so from now on other nodes may be unable to take over.
             return
         is_mild = fault.effects.keys() <= MILD_EFFECTS
-        if not is_mild:
-            recovered_ns = max(recovered_ns, window.end_ns + round(bound_s * NS))
-            continue
-
         nodes = fault.hit(*MILD_EFFECTS)
-        if len(nodes) == 1 and quorum.allows(nodes):
+        if is_mild and len(nodes) == 1 and quorum.allows(nodes):
             period = Period(max(window.start_ns, recovered_ns), min(window.end_ns, next_ns))
             yield fault, next(iter(nodes)), period
-        recovered_ns = max(recovered_ns, window.end_ns)
+        recovery_ns = 0 if is_mild else round(bound_s * NS)
+        recovered_ns = max(recovered_ns, window.end_ns + recovery_ns)

@@ -76,7 +76,6 @@ def find_failing_operations(
 def _find_operations_of_test(history: History, evidence: Evidence) -> Booleans:
     """Return the operations that a test has sent itself. It may well mean them to fail."""
     transcript = read_transcript(evidence.facts)
-    if transcript is None:
-        return np.zeros(len(history), np.bool_)
-    indexes = [step.invoke_index for step in transcript.steps if step.invoke_index is not None]
+    steps = () if transcript is None else transcript.steps
+    indexes = [step.invoke_index for step in steps if step.invoke_index is not None]
     return np.isin(history.invoke_index, indexes)

@@ -222,8 +222,14 @@ class _Judge:
         ]
 
         # If the run would still be valid, look for weaker signs that make it unknown.
-        if all(problem.only_warns for problem in problems):
-            problems += self._find_weak_signs(absence, traffic.rows)
+        if all(problem.only_warns for problem in problems) and not self._may_have_lost_node:
+            weak_signs = find_unexplained_failures(
+                self._service, absence, traffic.rows, self._least_outage_ns
+            )
+            problems += [
+                _Problem(absence, outage, Rule.UNPROVED_OUTAGE, _UNEXPLAINED)
+                for outage in weak_signs
+            ]
         return problems
 
     def _judge_long_outages(
@@ -247,15 +253,6 @@ class _Judge:
                 yield _Problem(absence, outage, *doubt)  # failures of some keys are a weaker proof
             else:
                 yield _Problem(absence, outage)
-
-    def _find_weak_signs(self, absence: Absence, in_absence: Integers) -> Iterator[_Problem]:
-        """Yield the failures that prove nothing, but go on for too long to let the run pass."""
-        if self._may_have_lost_node:
-            return
-        for outage in find_unexplained_failures(
-            self._service, absence, in_absence, self._least_outage_ns
-        ):
-            yield _Problem(absence, outage, Rule.UNPROVED_OUTAGE, _UNEXPLAINED)
 
     @cached_property
     def _may_have_lost_node(self) -> bool:

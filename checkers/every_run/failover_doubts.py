@@ -24,7 +24,6 @@ Every mask has one element for each operation of the history. Arrays of `Integer
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 import numpy as np
 
@@ -70,10 +69,10 @@ def find_unexplained_failures(
         return
 
     least_ns = min(election_ns, (absence.until_ns - late_ns) / 2)
-    key_masks = _mark_keys(service, in_absence, has_failed)
+    never_served, served_earlier = _mark_keys(service, in_absence, has_failed)
     # Leave out failures that have another cause, such as a key that is still broken after healing.
-    is_on_suspect_key = key_masks.never_served & ~UnrelatedFailures(service).mark(absence)
-    served_key_rows = _filter_rows(late_rows, key_masks.served_earlier)
+    is_on_suspect_key = never_served & ~UnrelatedFailures(service).mark(absence)
+    served_key_rows = _filter_rows(late_rows, served_earlier)
 
     for kind, is_kind in service.kind_masks.items():
         had_worked = (is_kind & service.is_ok & (service.ended_ns <= absence.from_ns)).any()
@@ -162,17 +161,16 @@ def _mark_refilled_keys(service: Service, in_absence: Integers) -> Booleans:
     return np.isin(service.key_codes, service.key_codes[added])
 
 
-class _KeyMasks(NamedTuple):
-    """Whether operations of the same kind succeeded on an operation's keys during an absence."""
+def _mark_keys(
+    service: Service, in_absence: Integers, failed: Booleans
+) -> tuple[Booleans, Booleans]:
+    """Return two masks about the successes of an operation's kind on its keys during an absence.
 
-    never_served: Booleans
-    """Some key of the operation had no success in the whole absence."""
-    served_earlier: Booleans
-    """Each key of the operation had had a success before it."""
+    `never_served`: some key of the operation had none in the whole absence.
+    `served_earlier`: each key had had one before the operation.
 
-
-def _mark_keys(service: Service, in_absence: Integers, failed: Booleans) -> _KeyMasks:
-    """Classify the operations of an absence. Those without a key all share the key None."""
+    Operations without a key all share the key None.
+    """
     never_served = np.zeros_like(failed)
     served_earlier = np.zeros_like(failed)
     for is_kind in service.kind_masks.values():
@@ -187,7 +185,7 @@ def _mark_keys(service: Service, in_absence: Integers, failed: Booleans) -> _Key
 
         for row, keys in keys_by_row.items():
             never_served[row] = not keys <= served
-    return _KeyMasks(never_served, served_earlier)
+    return never_served, served_earlier
 
 
 def _list_distinct_keys(service: Service, rows: Integers) -> tuple[Value, ...]:

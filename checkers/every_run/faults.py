@@ -25,13 +25,13 @@ from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.fault import BRANCH
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.journal import FaultState
+from splitbrain.core.load_meter import NS
 from splitbrain.core.moves import describe_failed_move
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.script import TRANSCRIPT, read_transcript
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict
 
-NS = 1_000_000_000
 REPORTED_SHARE = 0.25
 """`missed_faults` reports nothing unless at least this share of the planned faults was missed."""
 _STATES = (FaultState.PLANNED, FaultState.ACTIVE, FaultState.MISSED, FaultState.HEALED)
@@ -124,9 +124,8 @@ class Faults(DataclassChecker):
         first_by_kind = {life.kind: life for life in reversed(held) if life.unmet}
         for kind, life in sorted(first_by_kind.items()):
             is_named = is_chosen_by_user or kind in self.kinds
-            if kind in met_kinds or (met_kinds and not is_named):
-                continue
-            verdict = Rule.PARTIAL_SCHEDULE.apply(verdict, describe_unmet_kind(life))
+            if kind not in met_kinds and (is_named or not met_kinds):
+                verdict = Rule.PARTIAL_SCHEDULE.apply(verdict, describe_unmet_kind(life))
         return Rule.PARTIAL_SCHEDULE.apply(verdict, *describe_spared_parts(held))
 
     def _describe_lacking_faults(self, evidence: Evidence, lives: Sequence[FaultLife]) -> list[str]:

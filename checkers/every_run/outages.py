@@ -21,9 +21,8 @@ report has one `no-recovery` for `write`. If none is, it lists their rules inste
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from enum import IntEnum, auto
-from typing import NamedTuple
 
 import numpy as np
 
@@ -64,16 +63,6 @@ class _Rank(IntEnum):
     KEYS_AT_NODE = auto()
 
 
-class _Scope(NamedTuple):
-    """What two outages must share to be reported together."""
-
-    kind: str | None
-    node: str | None
-    is_of_keys: bool
-    is_stuck_lock: bool
-    """Whether the key is a lock that cannot be acquired although its release was confirmed."""
-
-
 def judge_checklist_items(service: Service, items: Sequence[Item]) -> Iterator[Verdict]:
     """Yield an anomaly for the widest proved outage, or else the rules of the other items."""
     items = sorted(items, key=lambda item: (_rank(service, item.outage), item.outage.from_ns))
@@ -105,13 +94,9 @@ def _group_unproved(service: Service, items: Sequence[Item]) -> list[list[Item]]
     groups: dict[object, list[Item]] = {}
     for item in filter(_is_worth_naming, items):
         outage = item.outage
-        subject: _Scope | str | None
-        if outage.keys is None:
-            subject = outage.node or outage.kind
-        elif (item.rule, outage.kind) in wholly_failing_kinds:
+        if outage.keys is not None and (item.rule, outage.kind) in wholly_failing_kinds:
             continue  # the report about the whole kind covers these keys
-        else:
-            subject = _get_scope(outage)
+        subject = (outage.node or outage.kind) if outage.keys is None else _get_scope(outage)
         groups.setdefault((item.rule, item.why, subject), []).append(item)
     return [*groups.values()]
 
@@ -176,8 +161,9 @@ def _rank(service: Service, outage: Outage) -> _Rank:
     return _Rank.KIND
 
 
-def _get_scope(outage: Outage) -> _Scope:
-    return _Scope(outage.kind, outage.node, outage.keys is not None, outage.is_stuck_lock)
+def _get_scope(outage: Outage) -> Hashable:
+    """Return what two outages must share to be reported together."""
+    return outage.kind, outage.node, outage.keys is not None, outage.is_stuck_lock
 
 
 def _is_worth_naming(item: Item) -> bool:

@@ -12,24 +12,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.analysis.controller_pause import paused_load_s
+from splitbrain.analysis.error_counts import find_top_error
 from splitbrain.checkers.every_run.blind_spots import add_blind_spots
 from splitbrain.checkers.every_run.degradation import find_degradation
 from splitbrain.checkers.every_run.failing_operations import find_failing_operations
 from splitbrain.checkers.every_run.overlaps import Overlaps, count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
+from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.fault_operations import during_faults, merge_windows
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.journal import Phase
+from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, OPEN, History
 from splitbrain.core.load_meter import NS, LoadMeter
 from splitbrain.core.percentiles import compute_percentile
 from splitbrain.core.roles import recorded_roles
@@ -39,15 +41,13 @@ from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, figures, unknown, valid
 from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
-from splitbrain.service.model import select_client_bugs
-from splitbrain.service.operation_errors import describe_top_error, most_frequent_error
+from splitbrain.service.model import NEVER, select_client_bugs
+from splitbrain.service.operation_errors import describe_top_error
 
 _QUANTILES = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
 _OUTCOMES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 OUTAGE_S = 1.0
 """A shorter outage is left out of the figure `outage_s`."""
-END = np.iinfo(np.int64).max
-"""An index beyond the end of any journal."""
 
 Span = tuple[int, int]
 """A range of journal indexes as (start, end), where the end is excluded."""
@@ -120,7 +120,9 @@ class _RunParts:
     """The phases and faults of a run, and a mask of the operations in each."""
 
     def __init__(self, history: History, evidence: Evidence) -> None:
-        spans = dict(_list_phase_spans(evidence.phases or ()))
+        phases = evidence.phases or ()
+        ranges = pairwise([*(index for index, _ in phases), OPEN])
+        spans = {phase.name: span for (_, phase), span in zip(phases, ranges, strict=True)}
 
         def select_phase(name: str) -> Booleans:
             return _select_within(history, [spans[name]] if name in spans else [])
@@ -171,7 +173,9 @@ def _compute_stats(
         "outcomes": _count_outcomes(history.outcome),
         "overlapping_operations": overlaps.on_key,
         "overlapping_at_one_node": overlaps.at_node,
-        "by_f": _count_outcomes_by_f(history),
+        "by_f": {
+            f: _count_outcomes(history.outcome[history.is_f(f)]) for f in sorted(history.functions)
+        },
         "latency_ms": latencies_ms(history),
         "main": load_figures,
         "during_faults": _count_outcomes(history.outcome[run.under_fault]) if run.faults else None,
@@ -191,7 +195,7 @@ def _count_served_while_active(history: History, faults: Sequence[FaultLife]) ->
     operations may succeed by chance.
     """
     periods = [fault.active for fault in faults if fault.active is not None]
-    spans = [(start, int(END) if end is None else end) for start, end in periods]
+    spans = [(start, OPEN if end is None else end) for start, end in periods]
     return int((_select_within(history, spans) & (history.outcome == OK_CODE)).sum())
 
 
@@ -229,14 +233,6 @@ def percentiles(durations: NDArray[np.float64]) -> dict[str, Value]:
     return {**row, "count": len(durations)}
 
 
-def _list_phase_spans(phases: Sequence[tuple[int, Phase]]) -> Sequence[tuple[str, Span]]:
-    next_starts = [index for index, _ in phases][1:]
-    return [
-        (phase.name, (index, end))
-        for (index, phase), end in zip(phases, [*next_starts, int(END)], strict=False)
-    ]
-
-
 def _select_within(history: History, spans: Sequence[Span]) -> Booleans:
     """Return which operations both began and ended within one of the spans.
 
@@ -257,20 +253,16 @@ def _record_client_errors(history: History, is_final: Booleans) -> Iterator[Appl
     only for an `f` that occurs nowhere else.
     """
     errors = select_client_bugs(history)
-    if not errors.any():
-        return
-
     for f in sorted(history.functions):
         tried = history.is_f(f)
         if not is_final[tried].all():
             tried = tried & ~is_final
         failed = errors & tried
-        error = most_frequent_error(history, failed)
+        error = find_top_error(history, failed)
         if error is not None and 2 * int(failed.sum()) > int(tried.sum()):
             counts = f"{int(failed.sum())} of {int(tried.sum())} {f} operations"
-            message, _ = error
             yield Rule.FAILING_OPERATION.record(
-                f"{message}: this error in the client ended {counts}"
+                f"{error.text}: this error in the client ended {counts}"
             )
 
 
@@ -307,21 +299,17 @@ def _record_no_contention(contention: Value) -> Iterator[AppliedRule]:
 
 def _slice_rows(history: History, span: Span | None) -> slice:
     """Return the rows that were invoked within a span; all of them for None."""
-    return slice(*np.searchsorted(history.invoke_index, span or (0, int(END))))
+    return slice(*np.searchsorted(history.invoke_index, span or (0, OPEN)))
 
 
 def _record_too_few(where: str, count: int, floor: int) -> AppliedRule:
-    operations = "1 operation" if count == 1 else f"{count} operations"
+    operations = counted(count, "operation")
     text = f"{operations} succeeded {where}, but {floor} {'is' if floor == 1 else 'are'} required"
     return Rule.TOO_LITTLE_LOAD.record(text)
 
 
 def _count_outcomes(codes: NDArray[np.int8]) -> Value:
     return {name: int((codes == code).sum()) for name, code in _OUTCOMES.items()}
-
-
-def _count_outcomes_by_f(history: History) -> Value:
-    return {f: _count_outcomes(history.outcome[history.is_f(f)]) for f in sorted(history.functions)}
 
 
 def _measure_main_phase(
@@ -331,11 +319,9 @@ def _measure_main_phase(
     rows = _slice_rows(history, main)
     ends = history.end_ns.items[rows]
     has_ended = history.end_ns.present[rows]
-    if not has_ended.any():
-        return None
-    first_ns = int(history.start_ns[rows].min())
+    first_ns = int(history.start_ns[rows].min(initial=NEVER))
     last_ns = int(ends.max(where=has_ended, initial=first_ns))
-    if last_ns <= first_ns:
+    if last_ns <= first_ns:  # nothing has ended, or no times were recorded
         return None
 
     successes = int((has_ended & (history.outcome[rows] == OK_CODE)).sum())

@@ -26,15 +26,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 import numpy as np
 
+from splitbrain.analysis.error_counts import find_top_error
 from splitbrain.checkers.every_run.outages import NO_RECOVERY
 from splitbrain.checkers.every_run.refusals import count_prompt_refusals
 from splitbrain.checkers.every_run.total_loss import find_total_losses
-from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.checkers.shared.phrases import listed
+from splitbrain.checkers.shared.findings import PROOFS_SHOWN, final_phase
+from splitbrain.checkers.shared.phrases import counted, listed
 from splitbrain.core.columns import Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
@@ -47,9 +47,7 @@ from splitbrain.service.node_events import (
     NodeEvents,
     explain_failed_disks,
 )
-from splitbrain.service.operation_errors import most_frequent_error
 
-SHOWN = 3
 DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"
 
 
@@ -73,7 +71,7 @@ def judge_system(service: Service, *, is_default_bound: bool) -> Verdict:
     # If every node says that written data no longer exists, that is worse than any outage.
     caught_up_ns = _find_caught_up_ns(service)
     if losses := [*find_total_losses(service.history, caught_up_ns, service.meanings)]:
-        return invalid(losses[:SHOWN], **stats, found={"total-loss": len(losses)})
+        return invalid(losses[:PROOFS_SHOWN], **stats, found={"total-loss": len(losses)})
 
     is_in_time = attempts.recovery_s is not None and attempts.recovery_s <= service.bound_s
     if attempts.is_down_after_bound or not (is_in_time or _was_late_by_waiting(service)):
@@ -191,12 +189,7 @@ def _judge_failures(
     return Rule.UNPROVED_OUTAGE.apply(valid(), *_explain_too_few_attempts(service, attempts))
 
 
-class _NoLeader(NamedTuple):
-    text: str
-    last_votes: tuple[Value, ...]
-
-
-def _prove_no_leader(service: Service) -> _NoLeader | None:
+def _prove_no_leader(service: Service) -> Anomaly | None:
     """Return the proof that there was no leader, if the nodes have Raft traces that show it."""
     evidence = service.evidence
     if not evidence.traces:
@@ -204,7 +197,9 @@ def _prove_no_leader(service: Service) -> _NoLeader | None:
     from splitbrain.checkers.protocols.raft_traces import leaderless  # noqa: PLC0415 - a plug-in
 
     text = leaderless.leaderless(evidence)
-    return _NoLeader(text, leaderless.last_votes(evidence)) if text else None
+    if not text:
+        return None
+    return Anomaly(name="no-leader", explanation=text, evidence=leaderless.last_votes(evidence))
 
 
 def _apply_excuses(verdict: Verdict, service: Service) -> Verdict:
@@ -225,14 +220,13 @@ def _apply_excuses(verdict: Verdict, service: Service) -> Verdict:
         return Rule.UNPROVED_OUTAGE.withdraw(verdict, reason)
 
     client_bugs = select_client_bugs(service.history) & (service.started_ns >= healed_ns)
-    error = most_frequent_error(service.history, client_bugs)
+    error = find_top_error(service.history, client_bugs)
     # Traces that prove that there was no leader do not depend on clients.
     if error is None or any(anomaly.name == "no-leader" for anomaly in verdict.anomalies):
         return verdict
 
-    message, _ = error
     count = int(client_bugs.sum())
-    reason = f"{message}: this error in the client ended {count} operations after healing"
+    reason = f"{error.text}: this error in the client ended {count} operations after healing"
     rule = Rule.UNPROVED_OUTAGE
     return rule.withdraw(verdict, reason) if verdict.anomalies else rule.apply(verdict, reason)
 
@@ -250,10 +244,9 @@ def _build_anomaly(
         subject = "operation was" if len(attempts.early_failures) == 1 else "operations were"
         text += f", though {len(attempts.early_failures)} {subject} tried"
     if len(attempts.late_failures):
-        noun = "operation" if len(attempts.late_failures) == 1 else "operations"
-        text += f"; {len(attempts.late_failures)} later {noun} failed"
+        text += f"; {counted(len(attempts.late_failures), 'later operation')} failed"
     if no_leader := _prove_no_leader(service):
-        text = f"{no_leader.text}, and {text}"
+        text = f"{no_leader.explanation}, and {text}"
     elif attempts.recovery_s is not None:
         text += f"; the first success came {attempts.recovery_s:.1f} s after it"
     elif not service.is_ok.any():
@@ -266,11 +259,11 @@ def _build_anomaly(
         attempts.late_failures if attempts.is_down_after_bound else attempts.early_failures
     )
     return Anomaly(
-        name="no-leader" if no_leader else NO_RECOVERY,
+        name=no_leader.name if no_leader else NO_RECOVERY,
         explanation=text,
-        operations=tuple(service.history[int(row)] for row in example_rows[:SHOWN]),
+        operations=tuple(service.history[int(row)] for row in example_rows[:PROOFS_SHOWN]),
         scope=OutageScope(is_since_healing=True),
-        evidence=no_leader.last_votes if no_leader else (),
+        evidence=no_leader.evidence if no_leader else (),
         prompt_refusals=count_prompt_refusals(service, failed) if stays_down else 0,
     )
 

@@ -12,7 +12,6 @@ from collections.abc import Iterator
 import numpy as np
 
 from splitbrain.core.client import ABSENT_ERROR_PREFIX
-from splitbrain.core.columns import Booleans
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.meanings import (
     BUILT_IN_MEANINGS,
@@ -32,7 +31,8 @@ def find_total_losses(
     from_ns: the time from which denials count.
     """
     key_codes = history.key.codes().items
-    denied_keys = key_codes[_mark_denials(history) & (history.start_ns >= from_ns)]
+    is_denial = select_errors(history, lambda error: error.startswith(ABSENT_ERROR_PREFIX))
+    denied_keys = key_codes[is_denial & (history.start_ns >= from_ns)]
     if not len(denied_keys):
         return
 
@@ -52,11 +52,6 @@ def find_total_losses(
             )
 
 
-def _mark_denials(history: History) -> Booleans:
-    """Return the *denials*: the operations whose error says that their key is absent."""
-    return select_errors(history, lambda error: error.startswith(ABSENT_ERROR_PREFIX))
-
-
 def _find_last_denials(key_history: History, from_ns: int) -> list[Operation]:
     """Return each node's last denial that began after `from_ns` and after every success."""
     success_ends_ns = key_history.end_ns.items[key_history.outcome == OK_CODE]
@@ -70,10 +65,8 @@ def _find_last_denials(key_history: History, from_ns: int) -> list[Operation]:
 
 
 def _find_first_write(key_history: History, meanings: Meanings) -> Operation | None:
-    for operation in key_history.take(key_history.took_effect):
-        if _shows_stored_data(operation, meanings):
-            return operation
-    return None
+    applied = key_history.take(key_history.took_effect)
+    return next((it for it in applied if _shows_stored_data(it, meanings)), None)
 
 
 def _shows_stored_data(operation: Operation, meanings: Meanings) -> bool:

@@ -19,7 +19,7 @@ from functools import cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans
+from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
 from splitbrain.service.absences import Absence
 from splitbrain.service.model import NEVER, Service, find_by_group
@@ -35,7 +35,7 @@ class UnrelatedFailures:
     def mark(self, absence: Absence) -> Booleans:
         """Return the operations whose failure would have nothing to do with an absence."""
         service = self._service
-        key_exists = self._follows_write | self._is_between_write_and_read
+        key_exists = (service.started_ns >= self._exists_from_ns) | self._is_between_write_and_read
         is_unrelated = service.shows_outage & self.may_mean_no_such_key & ~key_exists
 
         # If a kind of operation was tried on a key after the last healing, and has never succeeded
@@ -53,33 +53,19 @@ class UnrelatedFailures:
     def may_mean_no_such_key(self) -> Booleans:
         """The refused reads that may only say that their key does not exist."""
         service = self._service
-        history = service.history
-        is_refused_read = select_no_such_key(service)
-        if self._may_remove_keys:
-            return is_refused_read
-
         # A key that was written before the first fault certainly exists.
-        is_before_faults = service.ended_ns <= service.quiet_periods[0].until_ns
-        existing_keys = service.key_codes[history.took_effect & ~service.is_read & is_before_faults]
-        return is_refused_read & ~np.isin(service.key_codes, existing_keys)
-
-    @property
-    def _may_remove_keys(self) -> bool:
-        return any(self._service.meanings[kind].removes for kind in self._service.kind_masks)
+        first_fault_ns = service.quiet_periods[0].until_ns
+        key_exists = (self._exists_from_ns < NEVER) & (self._exists_from_ns <= first_fault_ns)
+        return select_no_such_key(service) & ~key_exists
 
     @cached_property
-    def _follows_write(self) -> Booleans:
-        """The operations that began after their key was written, if no operation removes keys."""
+    def _exists_from_ns(self) -> Integers:
+        """When each operation's key was first written; `NEVER` if operations may remove keys."""
         service = self._service
-        if self._may_remove_keys:
-            return np.zeros_like(service.is_ok)
-
+        if any(service.meanings[kind].removes for kind in service.kind_masks):
+            return np.full(len(service.history), NEVER)
         is_write = service.history.took_effect & ~service.is_read
-        first_write_ns = find_by_group(
-            service.key_codes, np.minimum, service.ended_ns, among=is_write
-        )
-        follows: Booleans = service.started_ns >= first_write_ns
-        return follows
+        return find_by_group(service.key_codes, np.minimum, service.ended_ns, among=is_write)
 
     @cached_property
     def _is_between_write_and_read(self) -> Booleans:
