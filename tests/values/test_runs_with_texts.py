@@ -56,10 +56,10 @@ def test_a_cut_value_is_found_by_the_run_and_by_a_later_check(tmp_path, how):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("flaw", ["loses", "loses any"])
-@pytest.mark.parametrize("workload", ["Register", "Sets"])
+@pytest.mark.parametrize("workload", ["LongRegister", "DeclaredSets"])
 def test_a_loss_names_the_size_only_if_it_matters(tmp_path, flaw, workload):
-    short = {"ops_per_key": 4, "cas": 0} if workload == "Register" else {}
-    anomaly = worst(run(tmp_path, flaw, workload=f"{OWN}:Declared{workload}", parameters=short))
+    short = {"ops_per_key": 4, "cas": 0} if workload == "LongRegister" else {}
+    anomaly = worst(run(tmp_path, flaw, workload=f"{OWN}:{workload}", parameters=short))
     assert anomaly.name.startswith("lost-")
     assert ("only large values" in anomaly.explanation) == (flaw == "loses")
 

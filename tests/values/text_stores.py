@@ -103,12 +103,20 @@ class OwnRegister(Register): ...
 class Counted:
     """Ends after so many operations, however slow the machine is."""
 
+    operation_count = 800
+
     def main(self, load):
-        return limit(super().main(load), 800)
+        return limit(super().main(load), self.operation_count)
 
 
 class DeclaredRegister(Counted, Register):
     opaque_values = Register.opaque_values
+
+
+class LongRegister(DeclaredRegister):
+    """Only the last write of a key can be lost, and three losses may all be large by chance."""
+
+    operation_count = 4000
 
 
 class DeclaredSets(Counted, Sets):
