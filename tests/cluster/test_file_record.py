@@ -210,6 +210,24 @@ os.mkdir("last")
 
 
 @pytest.mark.embedded
+def test_a_file_that_was_filled_in_memory_gets_its_name_with_its_content(cluster: Embedded) -> None:
+    program = """
+file = os.open(".", os.O_TMPFILE | os.O_RDWR, 0o600)
+os.ftruncate(file, 3)
+with mmap.mmap(file, 0) as memory:
+    memory[:] = b"new"
+    memory.flush()
+ctypes.CDLL(None).linkat(-100, b"/proc/self/fd/%d" % file, -100, b"db", 0x400)
+os.fsync(os.open(".", os.O_RDONLY))
+os.mkdir("last")
+"""
+    recorded = record(cluster, program)
+    last = len(recorded.operations) - 1
+    assert recorded.first_gap is None
+    assert read_image(recorded, last, Crash.NAMES_LOST) == {f"{FOLDER}/db": (0o600, b"new")}
+
+
+@pytest.mark.embedded
 @pytest.mark.parametrize(
     ("way", "lines"),
     [

@@ -250,10 +250,14 @@ class Changes:
 
         def finish(result: int) -> None:
             about = os.lstat(path)
-            if file is not None and file.inode == (about.st_dev, about.st_ino):
-                self._files.link(file, path)
-            else:
+            if file is None or file.inode != (about.st_dev, about.st_ino):
                 self._compare_all(result)
+                return
+            was_nameless = not file.names
+            self._files.link(file, path)
+            # Without a name it could not be compared. What changed in memory may have been synced.
+            if was_nameless and self._files.compare_content(file):
+                self._files.note("sync", file, is_data_only=True)
 
         return Change(finish)
 
