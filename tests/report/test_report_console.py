@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import cProfile
 import os
 import re
 import subprocess
 import sys
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -318,14 +318,12 @@ def large_history(count: int) -> History:
 
 
 @pytest.mark.thorough
-def test_many_operations_and_faults_cost_little_more_than_a_few(samples):
-    def seconds(result: RunResult) -> float:
-        spent = []
-        for _ in range(3):
-            begun = time.process_time()
-            shown(samples, result)
-            spent.append(time.process_time() - begun)
-        return min(spent)
+def test_the_operations_of_a_large_proof_are_counted_and_not_each_drawn(samples):
+    def count_calls(result: RunResult) -> int:
+        """Unlike processor time, this does not depend on what else the machine does."""
+        profile = cProfile.Profile()
+        profile.runcall(shown, samples, result)
+        return sum(function.callcount for function in profile.getstats())
 
     found = samples.found_invalid()
     many = tuple(
@@ -338,8 +336,9 @@ def test_many_operations_and_faults_cost_little_more_than_a_few(samples):
         evidence=replace(found.evidence, history=large_history(100_000)),
         verdicts={"linearizable": invalid([anomaly])},
     )
-    assert seconds(large) < 20 * seconds(found)
     text = shown(samples, large)
+    # Passes over the operations take about 60 calls for each.
+    assert count_calls(large) - count_calls(found) < 100 * len(many)
     assert "100,000 operations" in text
     assert re.search(r"and 19,9\d\d more", text)
 
