@@ -167,6 +167,11 @@ class Plan:
         return next((step for step in steps if isinstance(step, RestoreImage)), None)
 
     @property
+    def is_of_file_sweep(self) -> bool:
+        """Whether a hunt's sweep needs the run: to record the files, or to start on an image."""
+        return self.records_files or self.crash_image is not None
+
+    @property
     def plays_scenarios(self) -> bool:
         """Whether the faults come from `scenarios`: a schedule or resolved faults replace them."""
         is_replaced = self.schedule is not None or self.resolved is not None

@@ -268,8 +268,7 @@ def _execute_on_kept_hosts(
 
 
 def _may_share_daemons(plan: Plan) -> bool:
-    """Return False for the runs of a sweep, which need the first start."""
-    return not plan.records_files and plan.crash_image is None
+    return not plan.is_of_file_sweep  # a sweep needs the first start
 
 
 def _execute(

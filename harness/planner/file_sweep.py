@@ -108,7 +108,7 @@ class FileSweep:
 
     def admit_result(self, result: TrialResult) -> bool:
         """Note that a run has ended, and return whether it counts. A screening never does."""
-        if not _is_of_sweep(result.plan):
+        if not result.plan.is_of_file_sweep:
             began_s = self._began_s_by_seed.pop(result.plan.seed, None)
             self._planner_s += 0.0 if began_s is None else self._clock() - began_s
             self._has_verdict |= result.status is not Status.UNKNOWN
@@ -189,7 +189,7 @@ class FileSweep:
         )
 
     def learn(self, result: TrialResult, new: int) -> None:
-        if not _is_of_sweep(result.plan):
+        if not result.plan.is_of_file_sweep:
             self._planner.learn(result, new)
 
     def summarize_tested(self) -> Tested:
@@ -219,10 +219,6 @@ def _list_wanted_effects(planner: Planner) -> frozenset[str]:
 def _describe_set_up(plan: Plan) -> str:
     """Return a text that is equal for recordings whose images are alike."""
     return canonical([plan.workload, plan.node_count, {**plan.options}])
-
-
-def _is_of_sweep(plan: Plan) -> bool:
-    return plan.records_files or plan.crash_image is not None
 
 
 def _put_likeliest_first(crashes: Sequence[CrashAtPoint]) -> deque[CrashAtPoint]:
