@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 
 import pytest
 
@@ -57,3 +58,21 @@ async def give_up_waits(cluster):
 def test_a_wait_can_time_out_or_be_cancelled(start):
     with start(rate=30) as cluster:
         asyncio.run(give_up_waits(cluster.aio))
+
+
+def test_the_thread_of_a_cancelled_wait_ends_before_the_test_does(start):
+    threads = []
+
+    async def cancel_wait(cluster):
+        wait = asyncio.create_task(
+            cluster.wait_until(lambda: threads.append(threading.current_thread()), timeout_s=10**6)
+        )
+        while not (threads or wait.done()):
+            await asyncio.sleep(0.001)
+        wait.cancel()
+
+    with start(rate=30) as cluster:
+        cluster.wait_for_operations(5)
+        asyncio.run(cancel_wait(cluster.aio))
+        threads[0].join(20)
+        assert not threads[0].is_alive()

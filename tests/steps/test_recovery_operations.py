@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -97,6 +98,17 @@ def test_late_reads_end_at_a_failure_but_not_at_a_key_that_is_absent(error, goes
     workers.errors["b"] = error
     operations.read(lambda: True)
     assert any(operation.key == "a" for _, operation in workers.sent) is goes_on
+
+
+def test_the_time_of_the_final_reads_begins_with_them(monkeypatch):
+    generator = Mock()
+    generator.step.return_value = (None, None)
+    monkeypatch.setattr(Register, "final", lambda *_: generator)
+    operations, _ = prepare("write a ok")
+    began_ns = time.monotonic_ns()
+    operations.read(lambda: False)
+    (context,) = generator.step.call_args.args
+    assert 0 <= context.time_ns <= time.monotonic_ns() - began_ns
 
 
 def test_nothing_is_read_if_nothing_was_written():

@@ -14,7 +14,7 @@ from splitbrain.controller.script.channel import Channel
 from splitbrain.controller.script.leaders import Leaders
 from splitbrain.controller.script.live_test import LiveTest
 from splitbrain.controller.script.node_setup import NodeSetup
-from splitbrain.controller.script.scripted_run import apply_test_setup
+from splitbrain.controller.script.scripted_run import apply_test_setup, lend_sockets
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.host import Topology
 from splitbrain.core.operating import SpecChange
@@ -36,6 +36,28 @@ def make_run(answer=CHANGES, **fields):
     run = Mock(cluster=make_cluster(2, Clock()), node_setup=NodeSetup(), plan=plan)
     run.experiment, run.cluster.daemons.withhold = Experiment(plan, setting), Mock()
     return run
+
+
+@pytest.mark.parametrize(
+    ("has_test", "is_live", "is_simulated", "lends"),
+    [
+        (True, True, False, True),
+        (True, True, True, False),
+        (True, False, False, False),
+        (False, False, False, False),
+    ],
+)
+def test_sockets_are_lent_only_to_a_live_test_on_hosts(
+    monkeypatch, has_test, is_live, is_simulated, lends
+):
+    lender = Mock()
+    monkeypatch.setattr("splitbrain.controller.script.scripted_run.SocketLender", lender)
+    run = make_run()
+    run.cluster.cluster_kind.is_simulated = is_simulated
+    run.experiment.script.source.folder = "/folder" if is_live else None
+    if not has_test:
+        run.experiment.script = None
+    assert (lend_sockets(run) is lender.return_value.serving.return_value) is lends
 
 
 @pytest.mark.parametrize("stored", [CHANGES, None])
