@@ -37,7 +37,7 @@ from splitbrain.core.generator import Context, Invocation
 from splitbrain.core.journal import Complete, Invoke, Note, Observe, Record, encode, read_record
 from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
-from splitbrain.generators import from_function, limit, once, repeat, sequence
+from splitbrain.generators import each_worker, from_function, limit, once, repeat, sequence
 from splitbrain.runs import client_process
 from splitbrain.store.journal_file import JournalWriter, MemoryJournal, read_journal
 from splitbrain.util.linux import children_of
@@ -116,13 +116,15 @@ def test_a_process_that_is_killed_leaves_one_unknown_and_another_goes_on(
             return Invocation("write", None, "die" if dies else "live")
 
         interpreter.run(limit(from_function(write, Keyed.of(1)), 400))
+        # The other process may have done all the rest before the new one was ready.
+        interpreter.run(each_worker(once("write", None, "live")))
     finally:
         interpreter.close()
         journal.close()
     evidence = from_journal(read_journal(tmp_path / "journal").records)
     operations = list(evidence.history or ())
     lost = [op for op in operations if op.outcome is Outcome.INFO]
-    assert len(operations) == 400
+    assert len(operations) == 400 + delivered.assignment.concurrency
     assert [op.argument for op in lost if op.process == 0] == ["die"]
     assert len(lost) <= 2  # its neighbour may have had one under way
     assert all("client process died: it was killed by signal 9" in str(op.error) for op in lost)
