@@ -327,7 +327,10 @@ os.replace("/var/lib/new", "/var/lib/old")
     @pytest.mark.thorough
     @pytest.mark.parametrize(
         ("system", "recovery"),
-        [("postgres", "database system was not properly shut down"), ("nats", "Restored ")],
+        [
+            ("postgres", "database system was not properly shut down"),
+            pytest.param("nats", "Restored ", marks=pytest.mark.slow),
+        ],
     )
     def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path, system, recovery):
         """These are set up without fsync, and FUSE does not pass syncfs on."""

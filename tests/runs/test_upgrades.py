@@ -56,7 +56,7 @@ def test_nodes_keep_their_data_and_stay_upgraded(tmp_path: Path) -> None:
 
 
 @pytest.mark.embedded
-@pytest.mark.parametrize("duration_s", [2.0, None])
+@pytest.mark.parametrize("duration_s", [pytest.param(2.0, marks=pytest.mark.slow), None])
 def test_other_faults_are_healed_while_an_upgrade_waits_for_their_nodes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, duration_s: float | None
 ) -> None:

@@ -413,7 +413,10 @@ def test_the_simulator_has_only_peer_addresses(start):
 
 @pytest.mark.embedded
 @pytest.mark.parametrize(
-    ("option", "count"), [("-knot faults", 2), ("--cluster=embedded", 3)], ids=["plain", "embedded"]
+    ("option", "count"),
+    # CI runs these tests under plain pytest too, as an ordinary user: see test_rootless.py.
+    [pytest.param("-knot faults", 2, marks=pytest.mark.slow), ("--cluster=embedded", 3)],
+    ids=["plain", "embedded"],
 )
 @pytest.mark.thorough(after=1)
 def test_real_drivers_reach_their_own_clusters(tmp_path, option, count):

@@ -26,7 +26,16 @@ BUGS = [bug.name for bug in catalog.bugs() if bug.system == "membership"]
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("nemeses", ["partition", "kill", "pause", "packets", "partition,kill"])
+@pytest.mark.parametrize(
+    "nemeses",
+    [
+        "partition",
+        "kill",
+        "pause",
+        "packets",
+        pytest.param("partition,kill", marks=pytest.mark.slow),
+    ],
+)
 def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
     result = simulate(replace(PLAN, nemeses=tuple(nemeses.split(",")), seed=1))
     assert result.valid, result.verdicts

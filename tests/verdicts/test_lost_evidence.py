@@ -70,7 +70,10 @@ def copy_without(run: Path, target: Path, *removed: str) -> Path:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", PLANS)
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=[pytest.mark.slow] * (name == "forgotten-vote")) for name in PLANS],
+)
 def test_removing_a_file_never_makes_the_verdict_better(
     stored: Callable[[str], RunResult], tmp_path: Path, name: str
 ) -> None:

@@ -23,8 +23,15 @@ GATE = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("words", [CAMPAIGN, GATE], ids=lambda words: words[0])
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
+@pytest.mark.parametrize(
+    ("words", "number"),
+    [
+        pytest.param(CAMPAIGN, signal.SIGTERM, id="campaign-SIGTERM"),
+        pytest.param(CAMPAIGN, signal.SIGKILL, id="campaign-SIGKILL"),
+        pytest.param(GATE, signal.SIGTERM, id="gate-SIGTERM", marks=pytest.mark.slow),
+        pytest.param(GATE, signal.SIGKILL, id="gate-SIGKILL"),
+    ],
+)
 def test_no_worker_outlives_its_program(
     tmp_path: Path, words: Sequence[str], number: signal.Signals
 ) -> None:
