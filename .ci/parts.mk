@@ -17,16 +17,32 @@ ci-lint: lint lint-scripts site
 ci-thorough:
 	$(MAKE) test-without-hosts QUICK=--after-quick WORKERS=2
 
-# Every database and known protocol, on one node. Patroni needs three, and is in ci-faults.
-# One known finding, step by step.
-ONE_NODE := $(DATABASES)/test_data_types.py tests/system_under_test/protocols
-ci-databases: install
-	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
+# The tests on hosts that are not slow. Those of ci-guides, ci-upgrades and ci-systems mostly wait,
+# and need no machine of their own, so they run where a core is idle. ci-hosts takes all others.
+EMBEDDED := $(ON_HOSTS) -m 'embedded and not slow and not wheel'
+GUIDES := tests/docs tests/cli/test_new.py
+UPGRADES := tests/runs/test_upgrades.py tests/runs/test_upgrade_proofs.py tests/runs/test_deployments.py
+SYSTEMS := tests/system_under_test
+ONE_NODE := $(DATABASES)/test_data_types.py $(SYSTEMS)/protocols
 
 # The mechanisms of faults, on embedded hosts and those of an inventory.
 ci-hosts: install
-	$(ON_HOSTS) -m 'embedded and not slow and not wheel' \
-	    tests $(addprefix --ignore ,$(QUICK_HOSTS) $(ONE_NODE))
+	$(EMBEDDED) tests $(addprefix --ignore ,$(QUICK_HOSTS) $(GUIDES) $(UPGRADES) $(SYSTEMS))
+
+# The commands and programs of the manual.
+ci-guides: install
+	$(EMBEDDED) $(GUIDES)
+
+ci-upgrades: install
+	$(EMBEDDED) $(UPGRADES)
+
+ci-systems: install
+	$(EMBEDDED) $(SYSTEMS) $(addprefix --ignore ,$(ONE_NODE))
+
+# Every database and known protocol, on one node. Patroni needs three, and is in ci-faults.
+# One known finding, step by step.
+ci-databases: install
+	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
 
 # Pages in a browser. They need no hosts, so they can run beside ci-hosts.
 ci-browser: install
@@ -36,7 +52,8 @@ ci-runs: install
 	$(BRIEFLY_ON_HOSTS) --after-quick $(QUICK_HOSTS)
 
 # Whole runs under faults. The other kinds are in ci-hosts (cancel, failpoint, file-crash,
-# file-power, membership, reset, thread-pause, upgrade), ci-kubernetes (pods) and ci-replay (branch).
+# file-power, reset, thread-pause), ci-systems (membership), ci-upgrades, ci-kubernetes (pods) and
+# ci-replay (branch).
 ci-faults: install
 	$(ON_HOSTS) -m slow \
 	    tests/cluster/test_rootless.py::test_run_of_an_ordinary_user_owns_its_files \
