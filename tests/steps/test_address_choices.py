@@ -59,6 +59,12 @@ def test_a_test_in_the_nodes_network_gets_their_own_addresses(make):
     module.repeating.assert_not_called()
 
 
+def test_nodes_outside_the_clusters_subnet_claim_only_their_own_addresses(make):
+    peers = {"n1": "10.1.0.11", "n2": "192.0.2.11"}
+    make(peers=peers)
+    assert {*module.host_owners} == {*peers.values()}
+
+
 def test_the_run_learns_all_aliases_once_and_of_each_node_that_is_used(make):
     site = Site()
     addresses = make(site=site)

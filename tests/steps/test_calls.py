@@ -16,7 +16,7 @@ from splitbrain import StepError, UsageError
 from splitbrain.core.facets import SignalOutcome
 from splitbrain.core.operating import AwaitArmed, ListDaemons, Output, Parcel, StartNodes
 from splitbrain.core.scenario import AwaitFault, Heal, Inject
-from splitbrain.core.script import Answer, ClusterDescription
+from splitbrain.core.script import Answer, ClusterDescription, UseAddress
 from splitbrain.core.spec_changes import encode_spec
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 
@@ -64,6 +64,18 @@ def test_a_fault_with_a_trigger_is_awaited_unless_the_test_only_arms_it(cluster,
     assert list_classes(run) == [Inject, AwaitFault, Inject, AwaitArmed]
     assert (armed.nodes, armed.proof) == (("n1",), None)
     assert armed.wait().proof == armed.proof == {"n1": "a proof"}
+
+
+@pytest.mark.parametrize(("network", "steps"), [(None, [UseAddress("n1")]), (1, [])])
+def test_a_run_without_a_network_is_asked_for_each_address_so_that_it_can_refuse(
+    run, network, steps
+):
+    run.addresses.prepare_use.return_value = None
+    description = ClusterDescription(
+        nodes=NODES, client_nodes=NODES, roles={}, recovery_bound_s=50, pace=1, network=network
+    )
+    LiveCluster(run, description, str).address("n1")
+    assert run.steps == steps
 
 
 def test_wait_is_a_parameter_like_any_other_for_a_users_nemesis(cluster, run):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -70,6 +71,16 @@ def test_a_system_that_cannot_be_asked_has_not_settled_and_stopped_nodes_are_not
     text = time_out(steps, steps.await_settled(AwaitSettled(2)))
     assert text == "the system did not settle within 6 s: OSError: down"
     ask.assert_called_with(("n1",))
+
+
+@pytest.mark.parametrize("is_simulated", [True, False])
+def test_a_real_system_is_asked_in_another_thread_so_that_healing_goes_on(is_simulated):
+    threads = []
+    steps = make_steps(lambda _nodes: threads.append(threading.current_thread()))
+    steps.experiment.cluster.cluster_kind.is_simulated = is_simulated
+    steps.pacer.advance = lambda _seconds: None  # however long the thread takes to begin
+    assert finish(steps.await_settled(AwaitSettled(2))).status is StepStatus.DONE
+    assert (threads[0] is threading.current_thread()) is is_simulated
 
 
 def test_a_broken_plugin_ends_a_wait_at_once():
