@@ -44,7 +44,7 @@ ci-systems: install
 ci-databases: install
 	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
 
-# Pages in a browser. They need no hosts, so they can run beside ci-hosts.
+# Pages in a browser. They need no hosts, so they fit into whichever lane is shorter.
 ci-browser: install
 	$(ON_HOSTS) -m 'browser and not embedded and not slow and not wheel' tests
 
