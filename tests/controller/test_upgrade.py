@@ -1,4 +1,4 @@
-"""When the upgrade of a node installs the new build."""
+"""When the upgrade of a node installs the new build, and how it asks for versions."""
 
 from __future__ import annotations
 
@@ -51,3 +51,39 @@ def test_a_build_is_installed_for_new_options_or_new_programs_at_the_old_path(
 
     Upgrades(cluster)("upgrade-1", "n1", Server(program, calls), Move(Build(home="v1"), build))
     assert [call[0] for call in calls.method_calls] == steps
+
+
+class Busy(Server):
+    """Its node runs 1.0 until it is replaced, and does not answer the first questions."""
+
+    def __init__(self, program, calls, *, unanswered):
+        super().__init__(program, calls)
+        self.unanswered = unanswered
+
+    def version(self, topology):
+        self.calls.version()
+        if self.calls.version.call_count <= self.unanswered:
+            raise TimeoutError
+        return "2.0" if self.calls.replace.called else "1.0"
+
+
+def upgrade_busy_node(*, unanswered):
+    """Return the proof of the upgrade, and the names of the calls that it made."""
+    methods = ["get_specs", "terminate_for_upgrade", "replace", "ask_about_files", "version"]
+    calls = Mock(spec=methods)
+    calls.get_specs = lambda node: [DaemonSpec(name="db", argv=("/v1/db",))]
+    cluster = Mock(daemons=calls, topology=Topology(addresses={"n1": "127.0.0.1"}))
+    proof = Upgrades(cluster)("upgrade-1", "n1", Busy("/v2/db", calls, unanswered=unanswered))
+    return proof, [call[0] for call in calls.method_calls]
+
+
+@pytest.mark.parametrize("unanswered", [0, 1, 2])
+def test_a_busy_node_is_asked_again_for_its_old_version(unanswered):
+    proof, _ = upgrade_busy_node(unanswered=unanswered)
+    assert proof == {"before": "1.0", "after": "2.0"}
+
+
+def test_without_the_old_version_nobody_waits_for_the_new_one():
+    proof, steps = upgrade_busy_node(unanswered=3)
+    assert proof == {"before": "/v1/db", "after": "/v2/db"}
+    assert steps == ["version"] * 3 + ["terminate_for_upgrade", "replace"]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import islice
 from typing import Any, Protocol, runtime_checkable
 
 import msgspec
@@ -23,6 +24,7 @@ from splitbrain.util.polling import tries
 
 _VERSION_LIMIT_S = 10.0
 _POLL_S = 0.1
+_TRIES_FOR_OLD_VERSION = 3
 
 
 @runtime_checkable
@@ -67,8 +69,10 @@ class Upgrades:
         assert isinstance(daemons, ReplacesDaemons)
         old_specs = daemons.get_specs(node)
         new_specs = system.daemons(node, topology)
-        # A limit of 0 asks only once. The old daemons are not starting, so there is no wait.
-        before = _ask_version(system, topology, node, limit_s=0.0)
+        limit_s = _VERSION_LIMIT_S * topology.pace
+        # The old daemons are not starting, so a few tries suffice: a busy one may miss a question.
+        few_tries = islice(tries(limit_s, _POLL_S), _TRIES_FOR_OLD_VERSION)
+        before = _ask_version(system, topology, node, few_tries)
         ask = partial(daemons.ask_about_files, node)
         watch = None if move is None else BuildWatch(self.cluster.host(node), ask, move, old_specs)
 
@@ -78,7 +82,10 @@ class Upgrades:
         daemons.replace(layer, node, new_specs)
 
         # Both versions come from the same `system`, so a difference can only come from the node.
-        after = _ask_version(system, topology, node, limit_s=_VERSION_LIMIT_S * topology.pace)
+        # The new version alone would prove nothing.
+        after = None
+        if before is not None:
+            after = _ask_version(system, topology, node, tries(limit_s, _POLL_S))
         new_program = _find_differing_word(new_specs, old_specs)
         proof: dict[str, Value] = {"before": before, "after": after}
         if before is None or after is None:
@@ -108,8 +115,10 @@ def _needs_install(move: Move, old: Sequence[DaemonSpec], new: Sequence[DaemonSp
     return move.changes_options or (move.changes_programs and have_same_commands(old, new))
 
 
-def _ask_version(system: System, topology: Topology, node: str, *, limit_s: float) -> str | None:
-    """Return the version that a node reports within the time limit; None if it does not."""
+def _ask_version(
+    system: System, topology: Topology, node: str, attempts: Iterable[None]
+) -> str | None:
+    """Return the version that a node reports in one of these attempts; None if it does not."""
     # If each role has a system of its own, ask the system of this node's role.
     if topology.roles and (role := topology.role_of(node)) in parts_of(system):
         system = parts_of(system)[role]
@@ -119,7 +128,7 @@ def _ask_version(system: System, topology: Topology, node: str, *, limit_s: floa
     if version is None:
         return None
     single_node = replace(topology, addresses={node: topology.addresses[node]})
-    for _ in tries(limit_s, _POLL_S):
+    for _ in attempts:
         # Retry after any error, since the daemon may not be answering yet.
         with contextlib.suppress(*ERRORS_AND_EXITS):
             return str(version(single_node))

@@ -47,6 +47,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
+HTTPServer.request_queue_size = 100
 HTTPServer(("0.0.0.0", 8000), Handler).serve_forever()
 """
 
