@@ -48,6 +48,7 @@ from splitbrain.checkers.every_run.refusals import (
 from splitbrain.core.columns import Integers
 from splitbrain.core.episode import failover_s
 from splitbrain.core.facts import Facts
+from splitbrain.core.load_meter import NS
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, canonical
@@ -56,7 +57,7 @@ from splitbrain.service.absences import Absence, find_absences
 from splitbrain.service.exemptions import Circumstances, find_exemption
 from splitbrain.service.key_failover import KeyFailover
 from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NS, Outage, Service
+from splitbrain.service.model import Outage, Service
 
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"

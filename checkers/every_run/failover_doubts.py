@@ -30,7 +30,6 @@ import numpy as np
 from splitbrain.checkers.every_run.failover_outages import to_period
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.value import Value, canonical
 from splitbrain.service.absences import Absence
 from splitbrain.service.chance import Tally, estimate_chance
@@ -130,21 +129,17 @@ def _estimate_usual_rate(
 
 def _mark_failures(service: Service, in_absence: Integers) -> Booleans:
     """Return the operations that ended in a way that is not to be expected of a healthy system."""
-    is_refused = service.history.outcome == FAIL_CODE
     # A slow error may be a timeout.
     is_slow = service.ended_ns - service.started_ns > service.fast_reply_limit_ns
     # An operation that takes a job or a lock is refused, or waits, if there is nothing to take.
-    may_have_found_nothing = (is_refused | is_slow) & ~_mark_refilled_keys(service, in_absence)
+    may_have_found_nothing = (service.is_fail | is_slow) & ~_mark_refilled_keys(service, in_absence)
+    takes_something = service.meanings.rows(service.history, lambda f: f.takes and f.is_declared)
+    is_excusable: Booleans = np.where(takes_something, may_have_found_nothing, service.is_fail)
 
     # A proper reply is an `Ok` that a healthy system gives. Some kinds may also be refused, except
     # with the failures that `shows_outage` marks.
-    is_expected = service.is_proper_reply.copy()
-    for kind, is_kind in service.kind_masks.items():
-        function = service.meanings[kind]
-        if function.may_be_refused:
-            takes_something = function.takes and function.is_declared
-            is_excusable = may_have_found_nothing if takes_something else is_refused
-            is_expected |= is_kind & is_excusable & ~service.shows_outage
+    may_be_refused = service.meanings.rows(service.history, lambda f: f.may_be_refused)
+    is_expected = service.is_proper_reply | (may_be_refused & is_excusable & ~service.shows_outage)
     return ~is_expected
 
 

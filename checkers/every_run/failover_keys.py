@@ -44,7 +44,7 @@ from splitbrain.service.key_failover import (
     split_into_series,
 )
 from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import Outage, Service
+from splitbrain.service.model import NEVER, Outage, Service
 
 
 class KeyJudge:
@@ -90,10 +90,7 @@ class KeyJudge:
         """
         service = self._service
         successes = rows[service.is_ok[rows]]
-        if not len(successes):
-            return False
-
-        later = rows[service.started_ns[rows] >= service.ended_ns[successes].min()]
+        later = rows[service.started_ns[rows] >= service.ended_ns[successes].min(initial=NEVER)]
         is_failure = service.shows_outage & service.select_clients(nodes)
         return int(is_failure[later].sum()) >= LEAST_STREAK
 

@@ -31,6 +31,7 @@ from splitbrain.checkers.every_run.refusals import (
     count_prompt_refusals,
     describe_errors,
 )
+from splitbrain.core.load_meter import NS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
@@ -38,7 +39,7 @@ from splitbrain.service import legacy
 from splitbrain.service.chance import Shares
 from splitbrain.service.checklist import Item
 from splitbrain.service.keys import list_outage_keys
-from splitbrain.service.model import NEVER, NS, Outage, Service
+from splitbrain.service.model import NEVER, Outage, Service, keep_last_of_each
 from splitbrain.service.node_events import explain_failed_disks
 from splitbrain.service.probes import find_untried_writes
 
@@ -310,13 +311,12 @@ def _describe_key_outages(service: Service, outages: Sequence[Outage]) -> str:
 def _report_unavailable_keys(service: Service, outages: Sequence[Outage]) -> Verdict:
     report = f"; the system reports: {service.unsettled_reason}" if service.unsettled_reason else ""
     # As examples, show the last failure of the first outage at each node.
-    node_by_row = service.history.node.items
-    last_at_each_node = {node_by_row[row]: row for row in outages[0].rows.tolist()}
+    last_at_each_node = keep_last_of_each(outages[0].rows, service.history.node.items)
     rows = np.unique(np.concatenate([outage.rows for outage in outages]))
     anomaly = Anomaly(
         name=UNAVAILABLE_KEY,
         explanation=_describe_key_outages(service, outages) + report,
-        operations=tuple(service.history[row] for row in sorted(last_at_each_node.values())),
+        operations=tuple(service.history[row] for row in last_at_each_node.tolist()),
         prompt_refusals=count_prompt_refusals(service, rows),
     )
     # A failed read of all data names no key, but still counts as one anomaly.

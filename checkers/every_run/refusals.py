@@ -17,9 +17,10 @@ from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
 from splitbrain.core.history import History
+from splitbrain.core.load_meter import NS
 from splitbrain.core.operation import Operation
 from splitbrain.core.rules import Rule
-from splitbrain.service.model import NS, Service, select_errors
+from splitbrain.service.model import Service, select_errors
 from splitbrain.service.operation_errors import describe_top_error
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)

@@ -31,7 +31,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.fault_operations import during_faults, merge_windows
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, OPEN, History
+from splitbrain.core.history import INFO_CODE, OK_CODE, OPEN, History
 from splitbrain.core.load_meter import NS, LoadMeter
 from splitbrain.core.percentiles import compute_percentile
 from splitbrain.core.roles import recorded_roles
@@ -41,11 +41,10 @@ from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, figures, unknown, valid
 from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
-from splitbrain.service.model import NEVER, select_client_bugs
+from splitbrain.service.model import NEVER, OUTCOME_CODES, select_client_bugs
 from splitbrain.service.operation_errors import describe_top_error
 
 _QUANTILES = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
-_OUTCOMES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 OUTAGE_S = 1.0
 """A shorter outage is left out of the figure `outage_s`."""
 
@@ -309,7 +308,7 @@ def _record_too_few(where: str, count: int, floor: int) -> AppliedRule:
 
 
 def _count_outcomes(codes: NDArray[np.int8]) -> Value:
-    return {name: int((codes == code).sum()) for name, code in _OUTCOMES.items()}
+    return {name: int((codes == code).sum()) for name, code in OUTCOME_CODES.items()}
 
 
 def _measure_main_phase(

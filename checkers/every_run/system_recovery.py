@@ -38,11 +38,12 @@ from splitbrain.checkers.shared.phrases import counted, listed
 from splitbrain.core.columns import Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.load_meter import NS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid, valid
 from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NEVER, NS, Service, select_client_bugs
+from splitbrain.service.model import NEVER, Service, select_client_bugs
 from splitbrain.service.node_events import (
     NodeEvents,
     explain_failed_disks,
@@ -92,7 +93,6 @@ class _AttemptsAfterHealing:
         started_ns = service.started_ns
         ended_ns = service.ended_ns
         healed_ns = service.healed_ns
-        deadline_ns = healed_ns + service.bound_ns
 
         is_success = service.is_ok & service.has_ended & (ended_ns >= healed_ns)
         first_success_ns = int(ended_ns[is_success].min()) if is_success.any() else None
@@ -101,7 +101,7 @@ class _AttemptsAfterHealing:
 
         # The retries at the end of a run go only to what is failing, so they are left out.
         is_failure = ~service.is_ok & service.has_ended & (started_ns < service.retry_start_ns)
-        is_late = started_ns >= deadline_ns
+        is_late = started_ns >= service.deadline_ns
         self.early_failures = np.flatnonzero(is_failure & (started_ns >= healed_ns) & ~is_late)
         """The rows that were invoked within the bound, and did not succeed."""
         self.late_failures = np.flatnonzero(is_failure & is_late)
@@ -112,10 +112,10 @@ class _AttemptsAfterHealing:
         """Whether enough operations were tried after the bound, and none of them succeeded."""
 
         self.was_tried_throughout_bound = _cover_whole_bound(service, self.early_failures)
-        if first_success_ns is not None and service.final_start_ns < deadline_ns:
+        if first_success_ns is not None and service.final_start_ns < service.deadline_ns:
             # Final reads come in rounds, so the system may have recovered in time between two of
             # them. Only a failure between the deadline and the first success rules that out.
-            is_between = (ended_ns >= deadline_ns) & (ended_ns <= first_success_ns)
+            is_between = (ended_ns >= service.deadline_ns) & (ended_ns <= first_success_ns)
             self.was_tried_throughout_bound &= bool((is_failure & is_between).any())
 
 
@@ -123,9 +123,8 @@ def _cover_whole_bound(service: Service, rows: Integers) -> bool:
     """Return whether the starts of these operations leave no long gap within the bound."""
     if len(rows) < MIN_ATTEMPTS:
         return False
-    deadline_ns = service.healed_ns + service.bound_ns
     times_ns = np.concatenate(
-        [[service.healed_ns], np.sort(service.started_ns[rows]), [deadline_ns]]
+        [[service.healed_ns], np.sort(service.started_ns[rows]), [service.deadline_ns]]
     )
     allowed_gap_ns = max(1, int(service.bound_ns * Rule.UNPROVED_OUTAGE["gap_share"]))
     return int(np.diff(times_ns).max()) <= allowed_gap_ns
@@ -133,12 +132,11 @@ def _cover_whole_bound(service: Service, rows: Integers) -> bool:
 
 def _find_caught_up_ns(service: Service) -> int:
     """Return from when on no node may lag: once the bound has passed, or the system has settled."""
-    deadline_ns = service.healed_ns + service.bound_ns
     final = final_phase(service.evidence)
     if final is None:
-        return deadline_ns
+        return service.deadline_ns
     _, phase = final
-    return min(deadline_ns, phase.time_ns) if phase.settled else deadline_ns
+    return min(service.deadline_ns, phase.time_ns) if phase.settled else service.deadline_ns
 
 
 def _was_late_by_waiting(service: Service) -> bool:
@@ -154,7 +152,7 @@ def _was_late_by_waiting(service: Service) -> bool:
 
     wait_began_ns = service.evidence.phase_start_ns("settle") or service.final_start_ns
     waited_ns = service.final_start_ns - max(wait_began_ns, service.healed_ns)
-    return served_ns < NEVER and served_ns - waited_ns <= service.healed_ns + service.bound_ns
+    return served_ns < NEVER and served_ns - waited_ns <= service.deadline_ns
 
 
 def _explain_unsettled(service: Service) -> Sequence[str]:
@@ -209,7 +207,7 @@ def _apply_excuses(verdict: Verdict, service: Service) -> Verdict:
 
     healed_ns = service.healed_ns
     successes_after_timeout = sum(
-        healed_ns <= at_ns <= healed_ns + service.bound_ns for at_ns, _ in service.late_successes
+        healed_ns <= at_ns <= service.deadline_ns for at_ns, _ in service.late_successes
     )
     if successes_after_timeout and verdict.anomalies:
         reason = (

@@ -62,7 +62,7 @@ ENDED_BEFORE_DUE = "the run ended before it was due"
 ENDED_MEANWHILE = "the run ended meanwhile"
 """The journal's reason for a missed fault ends with one of these if the load was over too soon."""
 
-_UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
+UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 _COUNTED_EFFECTS = frozenset(
     {
         *(Effect.CUTS_MESSAGES, Effect.DELAYS_MESSAGES, Effect.BREAKS_DNS, Effect.CHANGES_CLOCKS),
@@ -383,7 +383,7 @@ def _apply_event(life: FaultLife, index: int, event: FaultEvent) -> FaultLife:
     If injecting or healing is recorded twice, the first time counts.
     """
     life = _copy_details(life, event)
-    if event.state in _UNDER_WAY:
+    if event.state in UNDER_WAY:
         life = _mark_under_way(life, index, event)
     if event.state == FaultState.ACTIVE:
         return _activate(life, index, event)

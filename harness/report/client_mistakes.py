@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from splitbrain.analysis.error_counts import ERROR_SHOWN
+from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error
 from splitbrain.core.columns import Booleans
 from splitbrain.core.history import History
 from splitbrain.core.rules import Rule
@@ -24,7 +24,6 @@ from splitbrain.core.run import RunResult
 from splitbrain.plugins.client_exceptions import FILE as TRACEBACKS_FILE
 from splitbrain.plugins.tracebacks import BAD_REPLY
 from splitbrain.service.model import select_client_bugs
-from splitbrain.service.operation_errors import most_frequent_error
 from splitbrain.service.raising_clients import find_mostly_raising
 
 _CAUSES = (str(Rule.FAILING_OPERATION), str(Rule.UNFIT_CLIENT))
@@ -110,9 +109,8 @@ def _find_programming_errors(history: History) -> Iterator[tuple[str, Booleans]]
     failed = select_client_bugs(history)
     functions_by_error: dict[str, list[str]] = {}
     for f in sorted(history.functions):
-        if (top_error := most_frequent_error(history, failed & history.is_f(f))) is not None:
-            error, _ = top_error
-            functions_by_error.setdefault(error, []).append(f)
+        if (top_error := find_top_error(history, failed & history.is_f(f))) is not None:
+            functions_by_error.setdefault(top_error.text, []).append(f)
 
     for error, names in functions_by_error.items():
         tried = np.logical_or.reduce([history.is_f(f) for f in names])

@@ -48,14 +48,13 @@ def find_blocked_groups(
 
 def find_cut_links(fault: FaultLife) -> set[tuple[str, str]]:
     """Return each node of a partition with each peer whose packets it drops."""
-    detail = fault.resolved.get("detail") if isinstance(fault.resolved, dict) else None
-    grudge = detail.get("grudge") if isinstance(detail, dict) else None
-    if not isinstance(grudge, dict) or Effect.CUTS_MESSAGES not in fault.effects:
-        return set()
-
-    return {
-        (node, str(peer))
-        for node, peers in grudge.items()
-        if isinstance(peers, list)
-        for peer in peers
-    }
+    match fault.resolved:
+        case {"detail": {"grudge": dict(grudge)}} if Effect.CUTS_MESSAGES in fault.effects:
+            return {
+                (node, str(peer))
+                for node, peers in grudge.items()
+                if isinstance(peers, list)
+                for peer in peers
+            }
+        case _:
+            return set()

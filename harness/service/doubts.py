@@ -30,12 +30,13 @@ import numpy as np
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
+from splitbrain.core.load_meter import NS
 from splitbrain.core.meanings import is_declared_by_workload
 from splitbrain.core.value import canonical
 from splitbrain.service.comparison import FALSE_ALARMS
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.kinds import EVEN_SHARE, MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import NEVER, NS, Outage, Service, select_errors
+from splitbrain.service.model import NEVER, Outage, Service, select_errors
 from splitbrain.service.node_events import explain_failed_disks, suggest_restart
 from splitbrain.service.onset import began_with_fault
 from splitbrain.service.refusals import may_be_removed

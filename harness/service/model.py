@@ -25,7 +25,7 @@ from functools import cache, cached_property
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, CodedColumn, Integers
+from splitbrain.core.columns import Booleans, CodedColumn, Codes, Integers
 from splitbrain.core.effects import MILD_EFFECTS
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facets import KEPT_DOWN
@@ -33,7 +33,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.fault_history import FaultLife, fault_lives, sort_by_beginning
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
-from splitbrain.core.load_meter import LoadMeter
+from splitbrain.core.load_meter import NS, LoadMeter
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.operation import Function
 from splitbrain.core.quorum import Quorum
@@ -58,12 +58,11 @@ from splitbrain.service.kinds import (
 from splitbrain.service.onset import measure_rough_start
 from splitbrain.service.record import FinalRecord
 
-NS = 1_000_000_000
 NEVER = int(np.iinfo(np.int64).max)
 """A time after all others, for what has not happened, such as a phase that never began."""
 PROMPT_S = 0.25
 """An error within this time is taken as a real reply. A slower one may be a timeout."""
-_CODES = {"fail": FAIL_CODE, "info": INFO_CODE}
+OUTCOME_CODES = {"ok": OK_CODE, "fail": FAIL_CODE, "info": INFO_CODE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,8 +219,7 @@ class Service:
         stopped_ns = max(self._stops_for_good.values(), default=NEVER)
         next_fault_ns = self.meter.find_next_fault_ns(stopped_ns + 1) or 0
         is_between = (self.started_ns > stopped_ns) & (self.ended_ns < next_fault_ns)
-        for node in self.node_masks.keys() & self.stopped_nodes:
-            is_between &= ~self.node_masks[node]
+        is_between &= ~self.select_clients(self.stopped_nodes)
         return is_between.sum() < LEAST_SAMPLE or not self.is_proper_reply[is_between].all()
 
     def _start_after_holds(self, period: QuietPeriod) -> QuietPeriod:
@@ -241,6 +239,11 @@ class Service:
     def healed_ns(self) -> int:
         """When the last fault was healed; without faults, when the load began."""
         return self.quiet_periods[-1].from_ns
+
+    @property
+    def deadline_ns(self) -> int:
+        """When the recovery bound runs out, counted from `healed_ns`."""
+        return self.healed_ns + self.bound_ns
 
     @cached_property
     def rejoined_ns(self) -> int:
@@ -415,11 +418,8 @@ class Service:
 
     def _select_successes(self, need_not_apply: Callable[[Function], bool]) -> Booleans:
         """Return what took effect, and any `Ok` of the functions that need not be applied."""
-        successes = self.history.took_effect
-        for kind, is_kind in self.kind_masks.items():
-            if need_not_apply(self.meanings[kind]):
-                successes = successes | (is_kind & self.is_ok)
-        return successes
+        is_ok_enough = self.meanings.rows(self.history, need_not_apply)
+        return self.history.took_effect | (self.is_ok & is_ok_enough)
 
     @cached_property
     def on_unused_keys(self) -> Booleans:
@@ -515,7 +515,7 @@ class Service:
         for kind, is_kind in self.kind_masks.items():
             function = self.meanings[kind]
             for outcome in list_outage_outcomes(function, marks_refusals=self.marks_refusals(kind)):
-                failed |= is_kind & (self.history.outcome == _CODES[outcome])
+                failed |= is_kind & (self.history.outcome == OUTCOME_CODES[outcome])
             if self.must_retries_succeed(kind):
                 failed |= is_kind & ~self.is_ok & self.is_retry
             if self._must_grant_new_locks(kind):
@@ -626,7 +626,7 @@ class Service:
         if not self.is_ok[is_kind].any():
             return None
 
-        answered = is_kind & self.ended_without_client_bug & ~self.shows_outage
+        answered = self.select_answers(kind)
         from_ns = int(self.ended_ns[answered].max(initial=since_ns))
         rows = np.flatnonzero(is_kind & ~answered & (self.started_ns >= from_ns))
         marks_refusals = self.marks_refusals(kind)
@@ -815,7 +815,7 @@ def find_by_group(
     return by_group[indexes]
 
 
-def keep_last_of_each(rows: Integers, column: Integers) -> Integers:
+def keep_last_of_each(rows: Integers, column: Integers | Codes) -> Integers:
     """Return the last of these rows for each value that they have in a column, in their order."""
     # `np.unique` finds the first occurrence of each value, so the rows are reversed for it.
     latest_first = rows[::-1]

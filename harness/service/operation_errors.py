@@ -12,12 +12,6 @@ from splitbrain.core.history import History
 from splitbrain.core.system import recovery_bound_s
 
 
-def most_frequent_error(history: History, rows: Booleans | Integers) -> tuple[str, int] | None:
-    """Return the most frequent error of these operations and its count; None if there is none."""
-    error = find_top_error(history, rows)
-    return None if error is None else (error.text, error.operation_count)
-
-
 def describe_top_error(history: History, rows: Booleans | Integers, separator: str = "; ") -> str:
     """Return a clause with the most frequent error of these operations, if they have any."""
     error = find_top_error(history, rows)

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-import numpy as np
-
-from splitbrain.analysis.error_counts import ERROR_SHOWN
+from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.plugins.client_exceptions import BACKGROUND, FILE, recorded_kinds
 from splitbrain.service.model import Service, select_client_bugs, select_errors
-from splitbrain.service.operation_errors import most_frequent_error, select_undisturbed
+from splitbrain.service.operation_errors import select_undisturbed
 
 LEAST_OPERATIONS = 3
 """One or two exceptions do not show what an operation mostly does."""
@@ -40,19 +38,18 @@ def find_mostly_raising(history: History, evidence: Evidence) -> Iterator[tuple[
 
         count = int(raised.sum())
         total = int(tried.sum())
-        most_frequent = most_frequent_error(history, raised)
-        if most_frequent is None or count < LEAST_OPERATIONS or 2 * count <= total:
+        error = find_top_error(history, raised)
+        if error is None or count < LEAST_OPERATIONS or 2 * count <= total:
             continue
 
-        error, _ = most_frequent
-        example = error[:ERROR_SHOWN]
+        example = error.text[:ERROR_SHOWN]
         # Add the place in the source, if there is only one and the error does not name it yet.
         locations = [
             exception.location
             for exception in exceptions
-            if exception.name == _parse_exception_name(error)
+            if exception.name == _parse_exception_name(error.text)
         ]
-        if len(locations) == 1 and locations[0] and locations[0] not in error:
+        if len(locations) == 1 and locations[0] and locations[0] not in error.text:
             example += f" ({locations[0]})"
         share = f"{count:,} of {total:,} {f} operations"
         yield f"{share} raised an exception without any fault: {example}; see {FILE}", raised
@@ -80,10 +77,9 @@ def faults_explain_exceptions(evidence: Evidence) -> bool:
     if any(kind.f == BACKGROUND or kind.name == "AssertionError" for kind in kinds):
         return False
 
-    codes = np.unique(history.error.items[select_undisturbed(history, evidence)])
-    undisturbed_errors = [history.error.dictionary[code] for code in codes.tolist() if code >= 0]
     type_names = {kind.name for kind in kinds}
-    return not any(name in error for name in type_names for error in undisturbed_errors)
+    has_raised = select_errors(history, lambda error: any(name in error for name in type_names))
+    return not (has_raised & select_undisturbed(history, evidence)).any()
 
 
 def _select_raised(history: History, type_names: Collection[str]) -> Booleans:

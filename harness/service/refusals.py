@@ -38,7 +38,7 @@ def ends_with_proper_refusals(service: Service, outage: Outage) -> bool:
         return False
 
     # Earlier replies are ignored, because the node may still have been starting then.
-    rows = keep_last_of_each(outage.rows, service.history.node.items.astype(np.int64))
+    rows = keep_last_of_each(outage.rows, service.history.node.items)
     is_reply = service.is_ok[rows] | service.is_fail[rows]
     return bool(
         (is_reply & service.ended_without_client_bug[rows] & ~service.shows_outage[rows]).all()

@@ -21,9 +21,10 @@ import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.episode import failover_s
+from splitbrain.core.load_meter import NS
 from splitbrain.service.chance import Tally, estimate_chance
 from splitbrain.service.kinds import LEAST_SAMPLE
-from splitbrain.service.model import NEVER, NS, Outage, Service
+from splitbrain.service.model import NEVER, Outage, Service
 
 FOLLOWER_CHANCE = 0.01
 """A follower's failures must be at most this likely for a node that serves."""

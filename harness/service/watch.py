@@ -27,6 +27,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
+from splitbrain.core.fault_history import UNDER_WAY
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Invoke, JournalSource, Note
 from splitbrain.core.leader_notes import read_leader_notes
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
@@ -42,8 +43,6 @@ from splitbrain.service.kinds import (
     takes_lock,
 )
 from splitbrain.service.new_failures import FailureType, NewFailures, is_failure
-
-_UNDER_WAY = (FaultState.INJECTING, FaultState.ACTIVE, FaultState.HEALING)
 
 KindAtNode = tuple[str, str | None]
 """The kind of an operation and a node: that of its client, unless stated otherwise."""
@@ -494,11 +493,11 @@ class ServiceWatch:
 
     def _note_fault_event(self, event: FaultEvent) -> None:
         life = self._absences.note(event, self._index)
-        if event.state not in _UNDER_WAY and event.fault not in self._unhealed:
+        if event.state not in UNDER_WAY and event.fault not in self._unhealed:
             return  # the fault has not begun, or is over already, so this is no step
 
         self._begin_fault_step()
-        if event.state in _UNDER_WAY:
+        if event.state in UNDER_WAY:
             self._unhealed.add(event.fault)
         else:
             self._unhealed.remove(event.fault)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from splitbrain.analysis.error_counts import find_top_error
 from splitbrain.checkers.every_run.values import select_corrupt_reads
 from splitbrain.checkers.shared.compose import unwrap_limited
 from splitbrain.checkers.shared.phrases import shown
@@ -23,7 +24,6 @@ from splitbrain.core.plugin import unwrapped
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Verdict
 from splitbrain.service.model import select_client_bugs
-from splitbrain.service.operation_errors import most_frequent_error
 from splitbrain.values.recorded import has_read_any, settings_in
 from splitbrain.verdicts.selection import select_by_json
 
@@ -106,11 +106,10 @@ def _find_raising_functions(history: History) -> Iterator[str]:
 
     for f in sorted(history.functions):
         rows = history.is_f(f)
-        error = most_frequent_error(history, rows & raised)
+        error = find_top_error(history, rows & raised)
         has_worked = (rows & (history.outcome == OK_CODE)).any()
         if error is not None and not has_worked and (rows & raised).sum() >= LEAST_OPERATIONS:
-            message, count = error
-            yield f"no {f} succeeded, and {count:,} ended with {message}"
+            yield f"no {f} succeeded, and {error.operation_count:,} ended with {error.text}"
 
 
 def _find_wrong_result_types(history: History, checkers: Sequence[Checker]) -> Iterator[str]:

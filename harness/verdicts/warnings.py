@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from splitbrain.analysis.controller_pause import paused_load_s, was_in_debugger
-from splitbrain.analysis.error_counts import ERROR_SHOWN
+from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error
 from splitbrain.checkers.every_run.faults import missed_faults
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Booleans, CodedColumn
@@ -21,7 +21,6 @@ from splitbrain.core.script import read_transcript
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.service.model import select_client_bugs
-from splitbrain.service.operation_errors import most_frequent_error
 from splitbrain.service.raising_clients import find_mostly_raising
 
 RAISING_CLIENT = "raising-client"
@@ -96,11 +95,10 @@ def _list_run_warnings(evidence: Evidence) -> Iterator[str]:
 def _warn_of_errors(history: History, evidence: Evidence) -> Iterator[str]:
     """Yield warnings about bugs in the client, other exceptions, and other unknown outcomes."""
     is_client_bug = select_client_bugs(history)
-    error = most_frequent_error(history, is_client_bug)
+    error = find_top_error(history, is_client_bug)
     if error is not None:
         count = f"{int(is_client_bug.sum()):,} of {len(history):,} operations"
-        message, _ = error
-        yield f"{message}: this error in the client ended {count}"
+        yield f"{error.text}: this error in the client ended {count}"
 
     explained = is_client_bug
     for warning, raising in find_mostly_raising(history, evidence):
@@ -166,11 +164,10 @@ def _warn_of_unknown_outcomes(evidence: Evidence, *, explained: Booleans) -> Ite
     count = int(is_unexplained.sum())
     total = int(before_faults.sum())
     if count >= max(MANY_UNKNOWN, UNKNOWN_SHARE * total):
-        error = most_frequent_error(history, is_unexplained)
+        error = find_top_error(history, is_unexplained)
         detail = ""
         if error is not None:
-            message, error_count = error
-            detail = f", {error_count:,} of them with {message[:ERROR_SHOWN]!r}"
+            detail = f", {error.operation_count:,} of them with {error.text[:ERROR_SHOWN]!r}"
         when = "before the first fault" if fault_starts else "without any fault"
         yield (
             f"{count:,} of {total:,} outcomes are unknown {when}{detail}: such operations hide "

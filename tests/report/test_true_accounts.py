@@ -12,6 +12,7 @@ import pytest
 from simulator_truth import Truth, timed, with_ranges
 
 from splitbrain import catalog
+from splitbrain.analysis.error_counts import find_top_error
 from splitbrain.analysis.failures import typical_failures
 from splitbrain.checkers.every_run.unreached_nodes import warn_of_unreached_nodes
 from splitbrain.core.errors import UsageError
@@ -29,7 +30,6 @@ from splitbrain.report.scene import Scene
 from splitbrain.report.terminal.explained_anomaly import ExplainedAnomaly
 from splitbrain.report.terminal.screen import Screen
 from splitbrain.runs.simulate import simulate
-from splitbrain.service.operation_errors import most_frequent_error
 
 MIXES = (
     ("kill", "partition", "clock"),
@@ -172,9 +172,9 @@ def test_errors_are_counted_alike_with_and_without_urls(outage):
         for row, operation in enumerate(plain)
     )
     rows = np.arange(len(plain))
-    error, count = most_frequent_error(plain, rows)
+    error, count, _ = find_top_error(plain, rows)
     assert count == sum(operation.error == error for operation in plain) > 1
-    assert most_frequent_error(linked, rows) == (f"{error} (http://...)", count)
+    assert find_top_error(linked, rows)[:2] == (f"{error} (http://...)", count)
     assert len(typical_failures(linked, rows, account.evidence)) == count
 
     shares = re.compile(r"mostly|\d+ of them")

@@ -66,6 +66,7 @@ from splitbrain.controller.timing import Workers
 from splitbrain.core.cluster import daemons_facet
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Generator
+from splitbrain.core.load_meter import NS
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import PlannedOperation
 from splitbrain.core.system import compares_replicas
@@ -75,7 +76,7 @@ from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist, Item
-from splitbrain.service.model import NS, Service
+from splitbrain.service.model import Service
 from splitbrain.service.node_events import NodeEvents
 from splitbrain.service.probes import Probe
 from splitbrain.service.progress import DRAINING_BOUNDS, Progress

@@ -32,6 +32,7 @@ from splitbrain.controller.final.resumed_load import ResumedLoad
 from splitbrain.controller.final.retries import Retries, collect_keys
 from splitbrain.controller.timing import Workers
 from splitbrain.core.generator import Generator, Invocation
+from splitbrain.core.load_meter import NS
 from splitbrain.core.operation import WRITE
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import canonical
@@ -39,7 +40,6 @@ from splitbrain.core.workload import Load
 from splitbrain.service import legacy, probes
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.model import NS
 from splitbrain.service.probes import Probe
 
 ROUND_S = 0.5

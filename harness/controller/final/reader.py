@@ -21,13 +21,14 @@ import numpy as np
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.timing import Workers
 from splitbrain.core.generator import Generator
+from splitbrain.core.load_meter import NS
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.workload import Load
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist, Item
 from splitbrain.service.keys import list_outage_keys
-from splitbrain.service.model import NS, Service
+from splitbrain.service.model import Service
 
 ALL_KEYS: Sequence[Value] = ()
 """In place of a list of keys, this stands for every key that the run has used."""

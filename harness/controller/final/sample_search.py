@@ -23,11 +23,12 @@ from typing import NamedTuple
 
 from splitbrain.controller.final.brake import Brake
 from splitbrain.core.columns import Integers
+from splitbrain.core.load_meter import NS
 from splitbrain.core.rules import Rule
 from splitbrain.service.comparison import Comparer, Comparison
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.kinds import LEAST_SAMPLE
-from splitbrain.service.model import NEVER, NS, Service
+from splitbrain.service.model import NEVER, Service
 
 SIZE = 66
 """The attempts at a kind at a node. If a tenth of them fail, one sample in 1,000 has no failure."""

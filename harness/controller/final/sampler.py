@@ -158,7 +158,7 @@ class Sampler:
         self._is_as_before = not sample.is_worse
         if len(sample.rows):
             span_ns = int(search.service.started_ns[sample.rows[0]]), self.now_ns()
-            is_late = span_ns[0] >= search.service.healed_ns + search.service.bound_ns
+            is_late = span_ns[0] >= search.service.deadline_ns
             self.record(
                 FinalRecord(
                     first_sample_ns=search.began_ns,

@@ -25,8 +25,9 @@ from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Invocation
 from splitbrain.core.history import History, join_history_parts
+from splitbrain.core.load_meter import NS
 from splitbrain.service.kinds import LEAST_SAMPLE
-from splitbrain.service.model import NEVER, NS, Service
+from splitbrain.service.model import NEVER, Service
 from splitbrain.service.onset import measure_rough_start
 
 BASELINE_LIMIT = 1000
