@@ -219,9 +219,15 @@ class RecordStream:
 
     `dropped_bytes` and `end_offset` mean the same as in `Decoded`. They are set only once the
     iteration has finished.
+
+    is_growing: the journal is still being written. The stream then ends at the first record that it
+        cannot read, and does not search the megabytes of preallocated space for damage.
     """
 
-    def __init__(self, data: Data, name: str = "journal", from_offset: int = 0) -> None:
+    def __init__(
+        self, data: Data, name: str = "journal", from_offset: int = 0, *, is_growing: bool = False
+    ) -> None:
+        self._is_growing = is_growing
         self._from_offset = from_offset
         self._data = data
         self._name = name
@@ -252,7 +258,7 @@ class RecordStream:
                 _release_pages(data)
 
         # Unreadable bytes are a harmless torn tail only if no intact record follows them.
-        tail_bytes = _measure_tail(data, offset)
+        tail_bytes = 0 if self._is_growing else _measure_tail(data, offset)
         if tail_bytes and _may_have_record(data, offset + 1):
             message = f"{name} is damaged: record {count} cannot be read, but others follow it"
             raise JournalError(message, offset=offset)

@@ -29,7 +29,7 @@ class EvidenceSoFar:
             if isinstance(run, MemoryRun)
             else mapped_journal(run.journal_path)
         ) as (data, _):
-            records = RecordStream(data, from_offset=self._offset)
+            records = RecordStream(data, from_offset=self._offset, is_growing=True)
             evidence = self._evidence.add_records(records)
         self._offset = records.end_offset
         return evidence

@@ -8,7 +8,9 @@ import subprocess
 import sys
 import textwrap
 import threading
+import tracemalloc
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -23,10 +25,12 @@ from splitbrain.core.journal import (
     Note,
     Phase,
     Record,
+    RecordStream,
     encode,
 )
 from splitbrain.core.operation import Outcome
 from splitbrain.store import journal_file as journal_module
+from splitbrain.store.evidence_so_far import EvidenceSoFar
 from splitbrain.store.journal_file import JournalReader, JournalWriter, read_journal
 
 
@@ -136,6 +140,34 @@ def test_a_reader_sees_whole_records_in_order_while_they_are_written(tmp_path: P
     thread.join()
     writer.close()
     assert seen == [str(number) for number in range(total)]
+
+
+def test_a_growing_journal_is_read_on_from_a_record_that_was_unfinished():
+    """The writer may finish a record, and add another, just after the reader has looked."""
+    first, second, third = (encode(note(text)) for text in "abc")
+    seen = RecordStream(MAGIC + first + bytes(len(second)) + third, is_growing=True)
+    assert list(seen) == [note("a")]
+
+    whole = MAGIC + first + second + third + bytes(100)
+    rest = RecordStream(whole, from_offset=seen.end_offset, is_growing=True)
+    assert list(rest) == [note("b"), note("c")]
+
+
+def test_the_evidence_of_a_run_is_read_without_the_space_ahead(tmp_path: Path):
+    writer = JournalWriter(tmp_path / "journal")
+    evidence = EvidenceSoFar(Mock(path=tmp_path, journal_path=tmp_path / "journal"))
+    append(writer, Header(run="r"))
+    evidence.read()  # imports what it needs
+    append(writer, Phase(name="main", time_ns=1))
+
+    tracemalloc.start()
+    try:
+        assert evidence.read().phase_start_ns("main") == 1
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+        writer.close()
+    assert peak_bytes < journal_module.CHUNK_BYTES / 4
 
 
 def test_the_mark_of_a_record_is_written_last(tmp_path: Path):
