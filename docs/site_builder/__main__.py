@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from sphinx.cmd.build import build_main
 
 HERE = Path(__file__).parent
 
+gc.set_threshold(50_000)  # the collector would otherwise visit the trees of all pages too often
 site = Path(sys.argv[1])
 # Without --fresh-env, links of unchanged pages to a heading that is gone would pass.
 options = ["--quiet", "--fail-on-warning", "--fresh-env", "--conf-dir", str(HERE)]

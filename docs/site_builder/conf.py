@@ -6,6 +6,7 @@ import posixpath
 from typing import Any
 
 from sphinx.application import Sphinx
+from sphinx.environment import BuildEnvironment
 
 from site_builder.api_reference import as_paragraphs, as_python, with_entries
 from site_builder.example_files import files_named_in, with_example_files
@@ -53,14 +54,28 @@ html_extra_path = ["index.html"]
 html_copy_source = False
 html_show_copyright = False
 
+_API_PAGE = "docs/reference/python-api"
+
 
 def _add_directives(app: Sphinx, page: str, source: list[str]) -> None:
-    if page == "docs/reference/python-api":
-        # The list of the page's contents has its names, but not their members.
-        source[0] = "---\ntocdepth: 3\n---\n" + with_entries(source[0])
+    if page == _API_PAGE:
+        source[0] = with_entries(source[0])
     if page.startswith("examples/"):
         source[0] += files_named_in(app.srcdir / f"{page}.md")
     source[0] = with_listings(page, with_example_files(source[0])) + menu_of(page)
+
+
+def _drop_members_from_contents(_app: Sphinx, environment: BuildEnvironment) -> None:
+    """Leave the API's names in the list of its contents, but not their members.
+
+    `tocdepth` would only hide them, and Sphinx would still copy them for the menu of every page.
+    """
+    (title,) = environment.tocs[_API_PAGE]
+    _, sections = title
+    for section in sections:
+        for names in section.children[1:]:
+            for name in names:
+                del name[1:]
 
 
 def _format_docstring(*event: Any) -> None:  # noqa: ANN401 - only its last item matters
@@ -86,6 +101,7 @@ def _forward_moved_pages(app: Sphinx, error: Exception | None) -> None:
 def setup(app: Sphinx) -> None:
     """Register what changes pages as they are read."""
     app.connect("source-read", _add_directives)
+    app.connect("env-updated", _drop_members_from_contents)
     app.connect("build-finished", _forward_moved_pages)
     app.connect("autodoc-process-docstring", _format_docstring)
     app.connect("autodoc-process-signature", _format_signature)
