@@ -94,7 +94,8 @@ def faults_that_took_hold(store: Path) -> set[str]:
 
 def test_a_hunt_finds_the_bug_of_the_provisioned_service(project):
     bug = ("--attach", "--system", "kv.py", "--option", "port=7000", "--nemesis", "isolate.py")
-    short = ("--nodes", "3", "--rate", "15", "--seed", "1", "--fail-fast")
+    # Emulated machines serve about five operations a second. Asking for more delays each fault.
+    short = ("--nodes", "3", "--rate", "4", "--seed", "1", "--fail-fast")
     hunt = project.run(
         *HUNT, *bug, *short, "--for", "20m", "--checker", "no_old_values.py", status=1
     )
