@@ -45,8 +45,10 @@ ci-databases: install
 	$(ON_HOSTS) -m embedded $(ONE_NODE) $(SUITES)/test_known_findings.py::test_etcd_serializable_reads
 
 # Pages in a browser. They need no hosts, so they fit into whichever lane is shorter.
+# Importing all other test files would take a quarter of their time.
+OF_BROWSER := $$(grep -rl --include='test_*.py' browser tests)
 ci-browser: install
-	$(ON_HOSTS) -m 'browser and not embedded and not slow and not wheel' tests
+	$(ON_HOSTS) -m 'browser and not embedded and not slow and not wheel' $(OF_BROWSER)
 
 ci-runs: install
 	$(BRIEFLY_ON_HOSTS) --after-quick $(QUICK_HOSTS)

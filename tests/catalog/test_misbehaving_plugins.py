@@ -106,8 +106,12 @@ ANY_RESULT = {
     "needs_upgrade_order",
 }
 """Their result is not used, counts as true or false, or may be any JSON."""
+MANY_METHODS = {"system", "workload"}
+"""One wrapper times all calls, so CI does not wait for each method of these to hang."""
 CASES = [
-    (role, name, how)
+    pytest.param(
+        role, name, how, marks=[pytest.mark.slow] * (how == "hang" and role in MANY_METHODS)
+    )
     for how in ("exit", "raise", "return", "hang")
     for role, names in DECLARED.items()
     for name in sorted(names)

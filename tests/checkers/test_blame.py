@@ -86,7 +86,16 @@ def test_correct_updates_are_never_blamed(explained):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("bug", ["stale-read", "unconfirmed-read-index", "early-read-index"])
+@pytest.mark.parametrize(
+    "bug",
+    [
+        "stale-read",
+        *(
+            pytest.param(bug, marks=pytest.mark.slow)
+            for bug in ("unconfirmed-read-index", "early-read-index")
+        ),
+    ],
+)
 def test_planted_bugs_of_the_read_path_are_stale_reads(bug: str):
     plan = catalog.plan_of_bug(catalog.bug(bug), seed=1, cluster="sim")
     results = (simulate(replace(plan, seed=seed)) for seed in range(3))

@@ -368,8 +368,10 @@ SHORT_RUN = "--cluster sim --nodes 3 --nemesis none --time-limit 1 --concurrency
 @pytest.mark.parametrize(
     ("redirection", "code"),
     [
-        ("| true; exit ${PIPESTATUS[0]}", 0),
-        ("| grep -m1 judging > /dev/null; exit ${PIPESTATUS[0]}", 0),
+        pytest.param("| true; exit ${PIPESTATUS[0]}", 0, marks=pytest.mark.slow),
+        pytest.param(
+            "| grep -m1 judging > /dev/null; exit ${PIPESTATUS[0]}", 0, marks=pytest.mark.slow
+        ),
         ("2>&1 | true; exit ${PIPESTATUS[0]}", 0),
         ("> /dev/full", 255),
     ],

@@ -82,7 +82,7 @@ def ending(program: subprocess.Popen[str]) -> tuple[int, str]:
     ("words", "message"),
     [
         (("--system", "own.py:Raises"), "Raises.after_start raised AttributeError"),
-        (("--system", "own.py:Dies"), "no licence"),
+        pytest.param(("--system", "own.py:Dies"), "no licence", marks=pytest.mark.slow),
         (("--system", "raft", "--nemesis", "own.py:Exits"), "SystemExit: not healthy (own.py, "),
     ],
 )

@@ -32,6 +32,7 @@ def test_on_embedded_hosts(tmp_path, options):
     check_messy_suite(tmp_path, *options)
 
 
+@pytest.mark.slow
 def test_on_ssh_hosts(foreign, tmp_path):
     check_messy_suite(tmp_path, f"--cluster={foreign.file('messy', nodes={'n1': {}})}")
     assert foreign.remains() == {}

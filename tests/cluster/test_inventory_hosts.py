@@ -100,6 +100,7 @@ def test_all_facets_work_with_every_login(bring_up, foreign, clock_daemon, login
     cluster.down()
 
 
+@pytest.mark.slow
 def test_threads_are_paused_through_sudo(bring_up, tmp_path):
     require_pauses_at_its_race(bring_up("password", **LOGINS["password"]), tmp_path)
 

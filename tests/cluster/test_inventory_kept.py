@@ -94,6 +94,7 @@ def test_the_tests_of_a_session_set_hosts_up_once_unless_one_was_restarted(forei
     assert foreign.remains() == {}
 
 
+@pytest.mark.slow
 def test_a_test_takes_its_steps(foreign, tmp_path):
     arguments = write_portable_test(tmp_path, "raft", foreign.file("steps"))
     session = subprocess.run(

@@ -202,7 +202,7 @@ def printed(capsys):
     return " ".join("".join(capsys.readouterr()).split())
 
 
-@pytest.mark.parametrize("declares", [True, False])
+@pytest.mark.parametrize("declares", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_each_run_of_the_template_starts_empty_or_stops(template, shell, capsys, declares):
     if not declares:
         undeclare()

@@ -247,6 +247,7 @@ def test_drivers_reach_their_clusters_without_root_and_with_xdist(ordinary, leav
     assert "3 passed, 1 xfailed" in session.stdout, session.stdout + session.stderr
 
 
+@pytest.mark.slow
 def test_a_sweep_finds_a_lost_reply_without_root(ordinary, leaves_nothing, repository):
     for name in ("wallet.py", "test_wallet.py"):
         shutil.copy(repository / "examples/sweep" / name, ordinary.home)

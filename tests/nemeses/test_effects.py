@@ -130,7 +130,15 @@ def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("kind", ["kill", "pause", "restart", "power", "partition"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "kill",
+        "power",
+        "partition",
+        *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("pause", "restart")),
+    ],
+)
 def test_a_run_keeps_its_verdicts_when_its_nemesis_is_renamed(kind, tmp_path):
     (tmp_path / "own.py").write_text(
         f"from splitbrain import catalog\nIT = catalog.nemesis({kind!r})\n"

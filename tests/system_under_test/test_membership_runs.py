@@ -45,7 +45,10 @@ def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("name", BUGS)
+# CI finds each bug in tests/gate/test_directed_schedules.py.
+@pytest.mark.parametrize(
+    "name", [*BUGS[:2], *(pytest.param(name, marks=pytest.mark.slow) for name in BUGS[2:])]
+)
 def test_a_planted_bug_is_found_and_only_where_it_is_planted(name: str) -> None:
     bug = catalog.bug(name)
     plan = catalog.plan_of_bug(bug, seed=1, cluster="sim")

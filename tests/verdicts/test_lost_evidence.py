@@ -46,6 +46,7 @@ PLANS = {
     ),
     "forgotten-vote": catalog.plan_of_bug(catalog.bug("forgotten-vote"), seed=1, cluster="sim"),
 }
+IN_CI = {"raft", "store", "stale-read"}
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +73,7 @@ def copy_without(run: Path, target: Path, *removed: str) -> Path:
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "name",
-    [pytest.param(name, marks=[pytest.mark.slow] * (name == "forgotten-vote")) for name in PLANS],
+    [pytest.param(name, marks=[pytest.mark.slow] * (name not in IN_CI)) for name in PLANS],
 )
 def test_removing_a_file_never_makes_the_verdict_better(
     stored: Callable[[str], RunResult], tmp_path: Path, name: str

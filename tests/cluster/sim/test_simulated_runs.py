@@ -95,7 +95,16 @@ def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
 
 
 @pytest.mark.thorough(after=1)
-@pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "stale-read",
+        *(
+            pytest.param(name, marks=pytest.mark.slow)
+            for name in ("forgotten-vote", "unverified-commit")
+        ),
+    ],
+)
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (2, 3))])
 def test_directed_schedule_finds_its_planted_bug(name: str, seed: int) -> None:
     bug = catalog.bug(name)

@@ -29,7 +29,9 @@ os.execvp("cat", ["cat", *sys.argv[2:]])
 
 @pytest.mark.embedded
 @pytest.mark.thorough
-@pytest.mark.parametrize("command", ["hunt", "run --test-count 5"])
+@pytest.mark.parametrize(
+    "command", ["hunt", pytest.param("run --test-count 5", marks=pytest.mark.slow)]
+)
 def test_ctrl_c_ends_all_clusters_and_reports(tmp_path, command):
     words = f"-m splitbrain {command} {SMALL} --workers 2 --time-limit 1000".split()
     with subprocess.Popen(
