@@ -25,7 +25,6 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass
 from multiprocessing import get_context
 from pathlib import Path
-from typing import TypeVar
 
 from checker_rows import data_types, linearizable, queues, sessions, transactions
 from checker_rows.row import Case, Row
@@ -36,7 +35,6 @@ ROWS = {
     for module in (linearizable, sessions, data_types, queues, transactions)
     for row in module.ROWS
 }
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +101,7 @@ def growth(found: Sequence[Measurement]) -> float | None:
     return math.log(large.seconds / small.seconds) / math.log(large.operations / small.operations)
 
 
-def _in_new_process(
+def _in_new_process[T](
     function: Callable[[str, Case, Path], T], row: str, case: Case, path: Path
 ) -> T:
     with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:

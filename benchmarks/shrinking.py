@@ -20,7 +20,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture.data import ConjectureData
@@ -39,7 +38,6 @@ from splitbrain.shrinking.stored_run import at_their_times, shrink
 from splitbrain.util.delta_debugging import reduced
 from splitbrain.verdicts.check import show_path
 
-T = TypeVar("T")
 Fails = Callable[[Plan], bool]
 Shrunk = Callable[[Plan, Fails], None]
 
@@ -138,7 +136,7 @@ def by_delta_debugging(whole: Plan, fails: Fails) -> None:
             least = of_nodes(whole, count)
             break
 
-    def reduce(items: tuple[T, ...], with_items: Callable[[Plan, tuple[T, ...]], Plan]) -> None:
+    def reduce[T](items: tuple[T, ...], with_items: Callable[[Plan, tuple[T, ...]], Plan]) -> None:
         def without(kept: tuple[T, ...], removed: range) -> tuple[T, ...] | None:
             nonlocal least
             rest = tuple(item for index, item in enumerate(kept) if index not in removed)
@@ -183,7 +181,7 @@ def by_hypothesis(whole: Plan, fails: Fails) -> None:
     runner.shrink_interesting_test_cases()
 
 
-def _some(data: ConjectureData, items: Sequence[T]) -> list[T]:
+def _some[T](data: ConjectureData, items: Sequence[T]) -> list[T]:
     """Draw some of the items in the way of Hypothesis's lists, which it shrinks well."""
     chosen = set()
     while True:

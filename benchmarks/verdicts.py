@@ -22,12 +22,9 @@ from dataclasses import dataclass
 from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
 import history_files
 import msgspec
-
-T = TypeVar("T")
 
 PORCUPINE_LIMIT_S, PORCUPINE_MEMORY_MB = 60, 3000
 SMALL = 200
@@ -125,7 +122,7 @@ def _add_baselines(names: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(ordered))
 
 
-def _apart(function: Callable[..., T], *arguments: object) -> T:
+def _apart[T](function: Callable[..., T], *arguments: object) -> T:
     """Call a function in another process: the peak memory of this one counts for its children."""
     with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
         return pool.submit(function, *arguments).result()

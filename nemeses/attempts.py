@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @dataclass(slots=True)
@@ -20,7 +18,7 @@ class BackgroundAttempts:
     _executor: ThreadPoolExecutor | None = None
     _pending: dict[tuple[str, str], Future[Any]] = field(default_factory=dict)
 
-    def start_or_poll(
+    def start_or_poll[T](
         self,
         key: tuple[str, str],
         attempt: Callable[[], T],

@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -85,10 +85,7 @@ class FsyncParameters(msgspec.Struct, frozen=True, kw_only=True):
         return SyncFault(error=self.error)
 
 
-P = TypeVar("P", bound=DiskParameters | FsyncParameters)
-
-
-class _FailingDisk(UniformFault[P]):
+class _FailingDisk[P: DiskParameters | FsyncParameters](UniformFault[P]):
     """Base class of disk faults; the proof is the result of a test write to each data folder.
 
     `UniformFault` does the injecting. It calls the parameters' `to_instruction`, stores the result

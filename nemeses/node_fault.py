@@ -17,7 +17,7 @@ stays for compatibility; everywhere else it is `context`.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 import msgspec
 from msgspec import structs
@@ -39,16 +39,12 @@ from splitbrain.core.plugin import computed_default
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 
-P = TypeVar("P", bound=msgspec.Struct)
-S = TypeVar("S", bound=msgspec.Struct)
-T = TypeVar("T")
-
 
 class NoParameters(msgspec.Struct, frozen=True):
     """No parameters."""
 
 
-class NodeFault(Nemesis, Generic[P]):
+class NodeFault[P: msgspec.Struct](Nemesis):
     """Base class for nemeses: draws targets in turn, resolves them to nodes, heals its layer.
 
     Subclasses define `kind`, `effects`, the struct `parameters`, and `inject`.
@@ -107,7 +103,7 @@ class NodeFault(Nemesis, Generic[P]):
             facet.heal(injection.layer)
 
 
-class VariedFault(NodeFault[P]):
+class VariedFault[P: msgspec.Struct](NodeFault[P]):
     """Base class for faults whose random parameters all come from `varied`."""
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
@@ -116,7 +112,7 @@ class VariedFault(NodeFault[P]):
         return [self.varied(fault, rng.child("varied", fault.id), context) for fault in faults]
 
 
-class ShapedFault(NodeFault[P]):
+class ShapedFault[P: msgspec.Struct](NodeFault[P]):
     """Base class for faults that come in several shapes."""
 
     shapes: ClassVar[Sequence[str]]
@@ -144,7 +140,7 @@ class ShapedFault(NodeFault[P]):
         raise NotImplementedError
 
 
-class UniformFault(ShapedFault[P]):
+class UniformFault[P: msgspec.Struct](ShapedFault[P]):
     """Base class for faults that are the same on each of their nodes.
 
     Their parameters have a `shape`, and a method `to_instruction` that returns what the facet is to
@@ -191,7 +187,7 @@ def list_gentle_targets(context: DrawContext) -> list[str]:
     return targets
 
 
-def require_facet(facet: T | None, reason: str) -> T:
+def require_facet[T](facet: T | None, reason: str) -> T:
     """Return a facet. Raises: HarnessError with `reason` if the cluster has none."""
     if facet is None:
         raise HarnessError(reason)
@@ -242,7 +238,7 @@ def why_cannot_hit_clients(testbed: Testbed) -> str | None:
     return "only embedded hosts support faults between clients and nodes"
 
 
-def read_detail(resolved: ResolvedFault, name: str, kind: type[T]) -> T:
+def read_detail[T](resolved: ResolvedFault, name: str, kind: type[T]) -> T:
     """Return one field of a resolved fault's detail, which may come from a stored run.
 
     Raises: HarnessError when it is missing or has another type than `kind`.
@@ -255,7 +251,7 @@ def read_detail(resolved: ResolvedFault, name: str, kind: type[T]) -> T:
         raise HarnessError(message) from error
 
 
-def copy_fields(parameters: msgspec.Struct, kind: type[S], **more: object) -> S:
+def copy_fields[S: msgspec.Struct](parameters: msgspec.Struct, kind: type[S], **more: object) -> S:
     """Build a struct from the parameters named like its fields, and from `more`."""
     fields = structs.asdict(parameters)
     return kind(**{name: fields[name] for name in kind.__struct_fields__ if name in fields}, **more)

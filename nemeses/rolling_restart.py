@@ -20,7 +20,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 from msgspec import structs
@@ -38,8 +38,6 @@ from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, require_re
 from splitbrain.nemeses.process import has_hit_daemon
 from splitbrain.plugins.calls import supervision
 from splitbrain.util.polling import tries
-
-T = TypeVar("T")
 
 _POLL_S = 0.05
 _FIRST_ANSWER_S = 2.0
@@ -160,7 +158,7 @@ def _ask_until_rejoined(testbed: Testbed, limit_s: float) -> bool:
     return False
 
 
-def _call(testbed: Testbed, function: Callable[[], T]) -> Generator[None, None, T]:
+def _call[T](testbed: Testbed, function: Callable[[], T]) -> Generator[None, None, T]:
     """Run a slow function in a thread, yield until it is done, and return its result.
 
     Yielding lets the scheduler heal other faults in the meantime.

@@ -31,7 +31,7 @@ from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import accumulate
-from typing import Annotated, ClassVar, Generic, TypeVar
+from typing import Annotated, ClassVar
 
 import msgspec
 
@@ -56,8 +56,6 @@ from splitbrain.workloads.standard_checkers import (
     make_eventual_checker,
 )
 from splitbrain.workloads.workload import Workload
-
-P = TypeVar("P", bound=msgspec.Struct)
 
 WORKER_RATE_HZ = 100.0
 """Default operations per second and worker: a high load that does not saturate the system."""
@@ -103,7 +101,7 @@ class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
         return self.concurrent_keys, self.ops_per_key
 
 
-class KeyedWorkload(Workload, ABC, Generic[P]):
+class KeyedWorkload[P: msgspec.Struct](Workload, ABC):
     """The base class of workloads that read and change values by key.
 
     After healing every key that was used is read, the last used first, since these were in use

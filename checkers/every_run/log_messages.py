@@ -97,7 +97,7 @@ def parse_json_fields(line: str) -> Mapping[str, object]:
         return {}
     try:
         fields: dict[str, object] = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return fields
 

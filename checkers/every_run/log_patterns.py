@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 import re2
 
@@ -81,7 +81,7 @@ DEFECT_EXIT_MARKS = {status: f"ended by itself with status {status}" for status 
 no defect: a disk fault can cause SIGBUS, and some programs abort with SIGILL."""
 
 
-Regex: TypeAlias = Any
+type Regex = Any
 """A compiled pattern of RE2, whose library has no types."""
 
 

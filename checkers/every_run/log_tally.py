@@ -11,7 +11,6 @@ accepted findings may still use.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from typing import TypeAlias
 
 from splitbrain.checkers.every_run.crash_times import (
     bracket_line_time,
@@ -30,7 +29,7 @@ ANOMALY_LIMIT = 20
 out, unless its daemon stayed down."""
 WARNING_LIMIT = 3
 
-Repetitions: TypeAlias = Sequence[LogMatch]
+type Repetitions = Sequence[LogMatch]
 """The matches of one crash or stack trace. Only the first is reported."""
 
 

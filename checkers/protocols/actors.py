@@ -20,16 +20,16 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias, cast
+from typing import Any, Literal, cast
 
 from splitbrain.checkers.shared.checker import DataclassChecker
 from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
 from splitbrain.core.evidence import Evidence, Need, Trace
 from splitbrain.core.verdict import Verdict
 
-Record: TypeAlias = dict[str, Any]
+type Record = dict[str, Any]
 
-Identifier: TypeAlias = tuple[str, int, int]
+type Identifier = tuple[str, int, int]
 """Names a message, life, ask or watch: the node that made it, the number of that node's boot, and a
 serial number."""
 

@@ -5,11 +5,8 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from splitbrain.util.spill_file import Shelf
-
-T = TypeVar("T")
 
 WAITING = 50_000
 """How many records, over all buckets, are buffered before they are written to disk."""
@@ -20,7 +17,7 @@ def choose_bucket(name: str, count: int) -> int:
     return zlib.crc32(name.encode(errors="surrogatepass")) % count if count > 1 else 0
 
 
-class Buckets(Generic[T]):
+class Buckets[T]:
     """Records by the bucket of their name, in the order of `add`. A single bucket stays in memory.
 
     folder: for the temporary file.

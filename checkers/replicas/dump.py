@@ -14,15 +14,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
 from splitbrain.core.encoded_dumps import EncodedDumps
 from splitbrain.core.value import Value, canonical
-
-C = TypeVar("C")
-"""The type of a dump's cells: `Cell`, or `msgspec.Raw` for JSON that is not decoded yet."""
 
 Natural = Annotated[int, msgspec.Meta(ge=0)]
 
@@ -113,7 +110,9 @@ class _CausalState(msgspec.Struct):
     applied: dict[str, Any]
 
 
-class _Dump(msgspec.Struct, Generic[C]):
+class _Dump[C](msgspec.Struct):
+    """`C` is the type of its cells: `Cell`, or `msgspec.Raw` for JSON that is not decoded yet."""
+
     cells: list[C]
     hints: list[dict[str, Any]]
     members: tuple[str, ...]

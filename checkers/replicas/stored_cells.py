@@ -24,13 +24,11 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from splitbrain.checkers.replicas.dump import Dot, Seen
 
 Rank = tuple[int, str, int]
 """A timestamp, an actor and a counter. So `rank[1:]` is the dot."""
-T = TypeVar("T", int, Rank)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +67,7 @@ the position of that record, and the cell that was stored last before it, or Non
 
 
 @dataclass(slots=True)
-class _RunningMaximum(Generic[T]):
+class _RunningMaximum[T: (int, Rank)]:
     """A running maximum along a trace: the positions where it rose, and its values there."""
 
     at: list[int] = field(default_factory=list)

@@ -217,7 +217,7 @@ class Traces:
         # `_last` is the cache at the end of this module. It has at most one entry.
         for references, index in _last:
             cached = [reference() for reference in references]
-            if len(cached) == len(all_traces) and all(map(is_, cached, all_traces)):
+            if len(cached) == len(all_traces) and all(map(is_, cached, all_traces, strict=False)):
                 return index
         index = cls.read(all_traces)
         _last[:] = [(tuple(weakref.ref(trace, _clear_shared_cache) for trace in all_traces), index)]

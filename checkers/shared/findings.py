@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -36,7 +36,6 @@ REASONS_SHOWN = 20
 MINIMUM_OK = "minimum_ok"
 """Name of the fact that sets how many operations must have succeeded for a verdict. Default: 1."""
 
-T = TypeVar("T")
 
 Description = tuple[str, Sequence[Operation]]
 """An explanation, and the operations that prove it."""
@@ -143,7 +142,7 @@ def anomaly(
     )
 
 
-def limit_per_name(anomalies: Iterable[T], limit: int = SHOWN) -> Iterator[T]:
+def limit_per_name[T](anomalies: Iterable[T], limit: int = SHOWN) -> Iterator[T]:
     """Yield the first few anomalies of each name."""
     name = attrgetter("name")
     seen = Counter[str]()

@@ -308,7 +308,7 @@ def _parse_pair_texts(column: CodedColumn) -> tuple[_Nullable, _Nullable] | None
         pairs = _INTEGER_PAIRS_DECODER.decode(f"[{joined}]")
         old = _mask_nulls([first for first, _ in pairs])
         new = _mask_nulls([second for _, second in pairs])
-    except (msgspec.ValidationError, OverflowError):
+    except msgspec.ValidationError, OverflowError:
         return None
     return old.take(codes), new.take(codes)
 

@@ -105,7 +105,7 @@ def normalize_form(value: Value, depth: int = 0) -> str:
             return word
         try:
             inner = json.loads(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return text
         return normalize_form(inner, depth + 1)
     if isinstance(value, float) and value.is_integer():
@@ -124,7 +124,7 @@ def _guess_original_forms(value: Value) -> Iterator[str]:
     if isinstance(value, str):
         try:
             raw = base64.b64decode(value, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return
     elif isinstance(value, list) and all(type(i) is int and 0 <= i < 256 for i in value):
         raw = bytes(value)

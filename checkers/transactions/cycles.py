@@ -36,7 +36,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -75,8 +75,6 @@ _SUFFIX = {None: "", PROCESS: "-process", REALTIME: "-realtime"}
 
 Versioned = tuple[Integers, Integers]
 """Transactions, and the number of a version for each."""
-
-N = TypeVar("N", bound=np.generic)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,7 +267,7 @@ class GraphBuilder:
         )
 
 
-def _concatenate_and_clear(parts: list[NDArray[N]]) -> NDArray[N]:
+def _concatenate_and_clear[N: np.generic](parts: list[NDArray[N]]) -> NDArray[N]:
     whole = np.concatenate(parts)
     parts.clear()
     return whole

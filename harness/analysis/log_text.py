@@ -19,7 +19,7 @@ def readable(line: str, limit: int | None = None) -> str:
     """
     try:
         fields = json.loads(line) if line.startswith("{") else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return line
     message = next((name for name in _MESSAGES if isinstance(fields.get(name), str)), None)
     if message is None:

@@ -60,6 +60,6 @@ def _body(kind: type) -> Sequence[ast.stmt]:
     """Return the statements of a class; none if its source cannot be read."""
     try:
         definition = ast.parse(textwrap.dedent(inspect.getsource(kind))).body[0]
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return ()
     return definition.body if isinstance(definition, ast.ClassDef) else ()

@@ -18,7 +18,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar, cast, get_type_hints
+from typing import TYPE_CHECKING, Any, NamedTuple, cast, get_type_hints
 
 import msgspec
 
@@ -64,8 +64,6 @@ if TYPE_CHECKING:
     from splitbrain.core.system import System
     from splitbrain.workloads.workload import Workload
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 FILE_NAMES = 4
 """How many classes an error suggests if the user named a file that defines several."""
@@ -103,7 +101,7 @@ The entry points of plug-ins are in groups with the same names, such as `splitbr
 """
 
 
-def _loading(role: str) -> Callable[[Callable[P, T]], Callable[P, T]]:
+def _loading[**P, T](role: str) -> Callable[[Callable[P, T]], Callable[P, T]]:
     """Return a decorator for functions that load the plug-in which their first argument names.
 
     Loading a user's plug-in runs their code, so it gets a time limit and one-line errors.
@@ -528,7 +526,7 @@ def _signature(factory: Callable[..., object]) -> inspect.Signature | None:
         return inspect.Signature()  # to find that out, inspect would copy all of sys.modules
     try:
         return inspect.signature(factory)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None  # a builtin without a signature
 
 

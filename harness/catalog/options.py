@@ -87,5 +87,5 @@ def _to_json_value(value: object) -> object:
 def _types(factory: Callable[..., object]) -> Mapping[str, object]:
     try:
         return get_type_hints(factory)
-    except (NameError, TypeError):  # such as a type that is imported only for type checkers
+    except NameError, TypeError:  # such as a type that is imported only for type checkers
         return {}

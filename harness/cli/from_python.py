@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import click
 import msgspec
@@ -36,9 +36,6 @@ if TYPE_CHECKING:
     from splitbrain.cli.recheck import RecheckRequest
     from splitbrain.shrinking.recheck import Recheck
     from splitbrain.store.summary_file import HuntSummary
-
-T = TypeVar("T")
-SomeRequest = TypeVar("SomeRequest", bound=Request)
 
 
 def run_with(
@@ -90,7 +87,7 @@ def needs_own_program(cluster: str) -> bool:
     return kind.network == "private" or kind.become_root is not None
 
 
-def _call_for(cluster: str, function: Callable[[], T]) -> T:
+def _call_for[T](cluster: str, function: Callable[[], T]) -> T:
     """Call a function in a process that can use a cluster."""
     if needs_own_program(cluster):
         return call_in_child(function, (__name__, *MODULES, *MODULES_OF_TESTS))
@@ -98,7 +95,7 @@ def _call_for(cluster: str, function: Callable[[], T]) -> T:
 
 
 @contextmanager
-def _making_request(
+def _making_request[SomeRequest: Request](
     kind: type[SomeRequest],
     command: click.Command,
     arguments: Mapping[str, object],

@@ -162,7 +162,7 @@ class _Group(click.Group):
         context = super().make_context(info_name, args, parent, **extra)
         try:
             settings.use_file(context, Path.cwd())
-        except (UsageError, OSError):
+        except UsageError, OSError:
             if not context.resilient_parsing:
                 raise
         return context

@@ -73,7 +73,7 @@ def _load_example(summary: Summary) -> Example | None:
         return None
     try:
         run = show_path(Path(next(iter(first.stored.values()))))
-    except (HarnessError, OSError):  # the findings must still be printed
+    except HarnessError, OSError:  # the findings must still be printed
         return None
     explanation = first.explanation if isinstance(first, HuntedFailure) else ""
     anomaly = quoted_anomaly(run, first.failure, explanation)

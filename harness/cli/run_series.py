@@ -175,7 +175,7 @@ class RunSeries:
                 return _Lost(say(f"seed {plans[index].seed}: {error}", FAILED), ends_series=False)
             except ExecutorLostError as error:
                 return _Lost(say(str(error), FAILED), ends_series=True)
-            except (InterruptedRunError, KeyboardInterrupt):
+            except InterruptedRunError, KeyboardInterrupt:
                 return _Lost(UNKNOWN, ends_series=True)
 
         for warning in prepare(plans[0]).warnings:  # a bad plan fails here, not in every worker

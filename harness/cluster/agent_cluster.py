@@ -14,7 +14,6 @@ import logging
 from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Generic, TypeVar
 
 from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.clocks import ENVIRONMENT, LayeredClocks, PreloadClocks, RealClocks
@@ -42,10 +41,7 @@ from splitbrain.core.value import Value
 logger = logging.getLogger(__name__)
 
 
-H = TypeVar("H", bound=AgentHost)
-
-
-class AgentCluster(Cluster, Generic[H]):
+class AgentCluster[H: AgentHost](Cluster):
     """A cluster whose facets inject faults by sending commands to each node's agent.
 
     Subclasses create the hosts, connect to them and remove them.

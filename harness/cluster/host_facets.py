@@ -16,7 +16,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import astuple
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from msgspec.structs import asdict
 
@@ -38,10 +38,8 @@ from splitbrain.core.file_operations import FilePoint, FileRecord
 from splitbrain.core.reach import Reach, add_up
 from splitbrain.core.value import Value
 
-T = TypeVar("T")
 
-
-class HostFacet(ABC, Generic[T]):
+class HostFacet[T](ABC):
     """One kind of fault on hosts; T is what a layer does to a node."""
 
     kind: ClassVar[str]

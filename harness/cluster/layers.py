@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Generic, TypeVar
 
 from splitbrain.core.facets import Skew
 
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 Target = tuple[str, str]
 """A node and one of its daemons."""
 
@@ -23,7 +20,7 @@ class Hold(Enum):
 
 
 @dataclass(slots=True)
-class Layers(Generic[K, T]):
+class Layers[K: Hashable, T]:
     """For each layer, what it does to each of its targets: nodes or daemons."""
 
     _layers: dict[str, dict[K, T]] = field(default_factory=dict)

@@ -20,7 +20,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import asdict
 
@@ -35,7 +35,6 @@ from splitbrain.core.plugin import override
 from splitbrain.core.reach import Reach, add_up, take_reach
 from splitbrain.core.value import Value
 
-T = TypeVar("T")
 _REJECTING = "{} (rejecting)"
 """The name of the layer that a partition has on the senders."""
 _PACKET = "packet of the system"
@@ -170,7 +169,7 @@ class AgentNetwork(Network):
         self._groups.apply_again(node)
 
 
-class _PeerFacet(HostFacet[T]):
+class _PeerFacet[T](HostFacet[T]):
     """A facet that acts on what nodes send to each other, by any of their addresses.
 
     T is what a layer does to one node, such as the set of peers that it drops. The inherited
@@ -338,7 +337,7 @@ class _Silences(_PeerFacet[frozenset[str]]):
         return [*main, *further]
 
 
-class _ProxyFacet(_PeerFacet[T]):
+class _ProxyFacet[T](_PeerFacet[T]):
     """A facet for packet faults, which skips the nodes that have no network."""
 
     kind = "packets"

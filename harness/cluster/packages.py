@@ -89,7 +89,7 @@ def run_script(name: str, arguments: Sequence[str], report: Callable[[str], None
     try:
         with machine_network():
             run_program(argv, limit_s=INSTALL_LIMIT_S, on_line=report, what=name, own_group=is_root)
-    except (InterruptedRunError, KeyboardInterrupt):
+    except InterruptedRunError, KeyboardInterrupt:
         if _UNFINISHED.exists():
             report("packages: dpkg must not stop halfway, so it finishes in the background")
         raise

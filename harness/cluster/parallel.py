@@ -6,14 +6,12 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
-from typing import TypeVar
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 WIDTH = 16
 
 
-def on_nodes(nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+def on_nodes[T](nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
     """Call `act` for every node in parallel; return the results by node.
 
     All calls are made and awaited even when some fail. Raises: the first error, in the order of the

@@ -71,7 +71,7 @@ def try_tool(argv: Sequence[str], *, limit_s: float) -> subprocess.CompletedProc
     environment = {**os.environ, "PATH": search_path(), "LC_ALL": "C"}
     try:
         return run_tool(argv, environment=environment, limit_s=limit_s)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
 
 
@@ -234,6 +234,6 @@ def _try_signal(pid: int, number: int) -> bool:
     """Send a signal; return False if the process is gone, or belongs to another user."""
     try:
         os.kill(pid, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True

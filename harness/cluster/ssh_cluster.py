@@ -24,7 +24,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from splitbrain.cluster.agent.files.creation_watch import is_watched
 from splitbrain.cluster.agent_client import ask, put_agent
@@ -71,8 +71,6 @@ for log in "$@"; do : >"$log"; done
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
-
 
 @dataclass(slots=True, kw_only=True)
 class Running:
@@ -101,10 +99,7 @@ class Running:
             host.close()
 
 
-R = TypeVar("R", bound=Running)
-
-
-class SshCluster(AgentCluster[SshHost], Generic[R]):
+class SshCluster[R: Running](AgentCluster[SshHost]):
     """Hosts that are reached by SSH, and can reboot: the cluster is its own `hosts` facet."""
 
     outlives_run = True
@@ -327,7 +322,7 @@ class SshCluster(AgentCluster[SshHost], Generic[R]):
         """Cut the power of nodes and start them; return what proves that each has booted."""
         raise NotImplementedError
 
-    def _await_boot(self, node: str, limit_s: float, booted: Callable[[SshHost], T | None]) -> T:
+    def _await_boot[T](self, node: str, limit_s: float, booted: Callable[[SshHost], T | None]) -> T:
         """Wait until a node has rebooted; return the first result of `booted` that is not None.
 
         Raises: SetupError when that takes longer than `limit_s`, multiplied by the pace.

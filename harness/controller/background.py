@@ -7,11 +7,10 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 
-T = TypeVar("T")
 PARALLEL_NODES = 16
 
 
@@ -21,15 +20,15 @@ class OnNodes(Protocol):
     Raises: the error of the first node that has one.
     """
 
-    def __call__(self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]: ...
+    def __call__[T](self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]: ...
 
 
-def on_nodes_in_turn(nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+def on_nodes_in_turn[T](nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
     """Call a function for one node after the other, in this thread; see `OnNodes`."""
     return {node: act(node) for node in nodes}
 
 
-def on_nodes_at_once(nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+def on_nodes_at_once[T](nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
     """Call a function for each node in a thread, and await all calls; see `OnNodes`."""
     threads = 1 if DEBUG_CLOCK.is_debugging else PARALLEL_NODES  # one debugger at a time
     with ThreadPoolExecutor(max_workers=threads) as pool:
@@ -37,7 +36,7 @@ def on_nodes_at_once(nodes: Iterable[str], act: Callable[[str], T]) -> dict[str,
     return {node: call.result() for node, call in calls.items()}
 
 
-def in_background(act: Callable[[], T], name: str) -> Future[T]:
+def in_background[T](act: Callable[[], T], name: str) -> Future[T]:
     """Call a function in a daemon thread, which the end of the program does not wait for.
 
     The thread gets a copy of the caller's context variables.

@@ -8,12 +8,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import wait
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from splitbrain.controller.background import in_background
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 
-T = TypeVar("T")
 SIGNAL_REASON = "Ctrl-C"
 """The `reason` of a run that a signal has stopped, whichever signal it was."""
 _POLL_S = 0.05
@@ -65,7 +63,7 @@ class Control:
         if self.stopped:
             raise InterruptedRunError(self.reason)
 
-    def run_interruptibly(
+    def run_interruptibly[T](
         self, act: Callable[[], T], interrupt: Callable[[], None], *, grace_s: float | None = None
     ) -> T:
         """Run a slow step in a thread of its own, and end it soon after a stop.

@@ -99,5 +99,5 @@ def measure_room_bytes(host: Host, data_dirs: Sequence[str]) -> int:
         memory, _heading, *disks = (line.split() for line in answer.stdout.splitlines())
         disk_kib = min(int(columns[3]) for columns in disks)
         return KIB * min(disk_kib // DISK_DIVISOR, int(memory[1]) // MEMORY_DIVISOR)
-    except (RemoteError, ValueError, IndexError):
+    except RemoteError, ValueError, IndexError:
         return 0

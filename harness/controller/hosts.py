@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from splitbrain.controller.background import in_background
 from splitbrain.core.cluster import Cluster
@@ -19,8 +19,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.system import DaemonSpec
 
-T = TypeVar("T")
-Specs: TypeAlias = Mapping[str, Sequence[DaemonSpec]]
+type Specs = Mapping[str, Sequence[DaemonSpec]]
 """The daemons of each node."""
 
 
@@ -42,7 +41,7 @@ class CleanEnd:
 class RunHosts(Protocol):
     """The hosts of a run: new ones, those of the run before, or those of an emulated machine."""
 
-    def run_in_thread(self, perform: Callable[[], T]) -> Future[T]:
+    def run_in_thread[T](self, perform: Callable[[], T]) -> Future[T]:
         """Perform a run in a thread of its own, since a thread may enter the cluster's network."""
         return in_background(perform, "run")
 

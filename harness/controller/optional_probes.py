@@ -160,7 +160,7 @@ class _Patience:
         try:
             with watching_obstacles(self._note):
                 reason = method(topology)
-        except (GaveUpError, InterruptedRunError):
+        except GaveUpError, InterruptedRunError:
             raise
         except Exception as error:
             self._note(f"{type(error).__name__}: {error}")

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeAlias, TypeVar
 
 from splitbrain.controller.background import in_background, on_nodes_at_once, on_nodes_in_turn
 from splitbrain.controller.clients.client_process import Assignment
@@ -43,10 +42,9 @@ from splitbrain.plugins.watchdog import Step
 from splitbrain.store.journal_file import Journal
 from splitbrain.util.polling import shorten_early_pause
 
-Workers: TypeAlias = Interpreter | MultiprocessInterpreter | VirtualInterpreter
+type Workers = Interpreter | MultiprocessInterpreter | VirtualInterpreter
 """The interpreters, which perform the phases of a workload."""
 
-T = TypeVar("T")
 CLOCK_SAMPLE_S = 5.0
 
 
@@ -75,11 +73,11 @@ class Timing:
     def wait(self, control: Control, duration_s: float) -> None:
         control.wait(duration_s)
 
-    def run_nodes(self, act: Callable[[], T]) -> T:
+    def run_nodes[T](self, act: Callable[[], T]) -> T:
         """Call a function that starts or stops the nodes."""
         return act()
 
-    def on_nodes(self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+    def on_nodes[T](self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
         """Call a function for all nodes at once, so that their round trips overlap."""
         return on_nodes_at_once(nodes, act)
 
@@ -183,7 +181,7 @@ class Timing:
         """Wrap a system's query for its leaders, so that callers never wait long for an answer."""
         return LeaderQueries(query)
 
-    def start_query(self, query: Callable[[], T]) -> Future[T]:
+    def start_query[T](self, query: Callable[[], T]) -> Future[T]:
         """Ask the system something without holding up the run."""
         return in_background(query, "query")
 
@@ -227,7 +225,7 @@ class VirtualTiming(Timing):
         until_ns = self._world.now_ns + int(duration_s * 1e9)
         self.run_nodes(lambda: self._world.run_until(lambda: control.stopped, until_ns))
 
-    def run_nodes(self, act: Callable[[], T]) -> T:
+    def run_nodes[T](self, act: Callable[[], T]) -> T:
         """Call a function that runs the simulation.
 
         The simulation calls users' nodes, clients and generators too often to put a timeout on each
@@ -237,7 +235,7 @@ class VirtualTiming(Timing):
             return act()
         return call_plugin("code in the simulator", act, step=self._get_step)
 
-    def on_nodes(self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
+    def on_nodes[T](self, nodes: Iterable[str], act: Callable[[str], T]) -> dict[str, T]:
         return on_nodes_in_turn(nodes, act)
 
     def choose_pause_s(self, usual_s: float, waited_s: float) -> float:
@@ -303,7 +301,7 @@ class VirtualTiming(Timing):
     ) -> Callable[[], tuple[str, ...]]:
         return query
 
-    def start_query(self, query: Callable[[], T]) -> Future[T]:
+    def start_query[T](self, query: Callable[[], T]) -> Future[T]:
         """Ask at once: a thread would make the run depend on real time."""
         answer: Future[T] = Future()
         try:

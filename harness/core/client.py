@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import IntFlag
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 import msgspec
 
@@ -190,9 +190,9 @@ class NoReply(msgspec.Struct, frozen=True, gc=False):
     reason: str
 
 
-Response: TypeAlias = Answer | Unreachable | NoReply
+Response = Answer | Unreachable | NoReply
 
-Conversation: TypeAlias = Generator[Request, Response, Reply]
+Conversation = Generator[Request, Response, Reply]
 """One operation: yields requests, is sent their responses, returns the reply."""
 
 

@@ -31,14 +31,12 @@ import math
 import operator
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.core.value import Value, canonical, from_canonical
-
-T = TypeVar("T")
 
 Integers = NDArray[np.int64]
 Booleans = NDArray[np.bool_]
@@ -483,7 +481,7 @@ def _concatenate_begins(columns: Sequence[TransactionColumn]) -> Integers:
     return np.concatenate(begins)
 
 
-def take_rows(table: T, rows: Integers) -> T:
+def take_rows[T](table: T, rows: Integers) -> T:
     """Return these rows of a table, in this order."""
     columns = {name: getattr(table, name) for name in type(table).__slots__}  # type: ignore[attr-defined]
     return type(table)(**{name: _take(column, rows) for name, column in columns.items()})
@@ -493,7 +491,7 @@ def _take(column: Any, rows: Integers) -> Any:  # noqa: ANN401 - an array or a c
     return column[rows] if isinstance(column, np.ndarray) else column.take(rows)
 
 
-def concatenate_tables(tables: Sequence[T], **known: Column | Integers) -> T:
+def concatenate_tables[T](tables: Sequence[T], **known: Column | Integers) -> T:
     """Concatenate tables. A keyword argument supplies the finished column of that name."""
     table_type = type(tables[0])
     columns: dict[str, Any] = dict(known)

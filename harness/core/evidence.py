@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import chain, count
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -37,13 +37,12 @@ from splitbrain.core.value import Value, require_value
 if TYPE_CHECKING:
     from splitbrain.core.history import History
 
-    UnlessNeeded: TypeAlias = Any
+    type UnlessNeeded = Any
     """Read `X | UnlessNeeded` as `X | None`. A checker always gets the evidence that it `needs`,
     so this alias keeps type checkers from demanding a test for None before each use."""
 else:
     UnlessNeeded = None
 
-R = TypeVar("R", bound=Record)
 
 # The names under which a run writes facts. `Facts` reads them.
 VERSION_FACT = "system_version"
@@ -370,7 +369,7 @@ def from_columns(history: History, others: Iterable[tuple[int, Record]]) -> Evid
     for index, record in others:
         by_kind.setdefault(type(record), []).append((index, record))
 
-    def select(kind: type[R]) -> tuple[tuple[int, R], ...]:
+    def select[R: Record](kind: type[R]) -> tuple[tuple[int, R], ...]:
         return tuple(by_kind.get(kind, ()))
 
     phases = select(Phase)

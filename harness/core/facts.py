@@ -17,14 +17,11 @@ module of that record, as in `Quorum.of`, `Meanings.of` and `FinalRecord.from_fa
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.value import Value
-
-T = TypeVar("T")
 
 MINORITY = "minority"
 
@@ -451,7 +448,7 @@ class Facts:
         """Whether a history that tests nothing is unknown, rather than valid. Default: True."""
         return self._facts.get("minimum_ok") != 0
 
-    def _get(self, name: str, expected_type: type[T]) -> T | None:
+    def _get[T](self, name: str, expected_type: type[T]) -> T | None:
         value: object = self._facts.get(name)
         return value if isinstance(value, expected_type) else None
 
@@ -467,7 +464,9 @@ class Facts:
         return float(number)
 
 
-def read_record(facts: Mapping[str, Value], name: str, record_type: type[T], default: Value) -> T:
+def read_record[T](
+    facts: Mapping[str, Value], name: str, record_type: type[T], default: Value
+) -> T:
     """Convert a fact that holds a record, or `default` if it is missing.
 
     Raises: UsageError if the fact has another form.

@@ -9,13 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from splitbrain.core.fault import FAULT_LIMIT, At, DrawContext, Fault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-
-T = TypeVar("T")
 
 LEAD_IN_S = 2.0
 """The time without faults at the start of the main phase."""
@@ -97,7 +94,7 @@ def slots(rng: Keyed, shape: DrawContext) -> Sequence[Slot]:
     return drawn_slots
 
 
-def alternating(rng: Keyed, gentle: Sequence[T], harsh: Sequence[T] = ()) -> Sequence[T]:
+def alternating[T](rng: Keyed, gentle: Sequence[T], harsh: Sequence[T] = ()) -> Sequence[T]:
     """Return the variants of a fault in a random order, to be cycled through.
 
     The system should keep working under a `gentle` variant, and need not under a `harsh` one. A
@@ -108,7 +105,7 @@ def alternating(rng: Keyed, gentle: Sequence[T], harsh: Sequence[T] = ()) -> Seq
     return order[first_gentle:] + order[:first_gentle]
 
 
-def in_turn(
+def in_turn[T](
     rng: Keyed, shape: DrawContext, gentle: Sequence[T], harsh: Sequence[T] = ()
 ) -> Sequence[tuple[Slot, T]]:
     """Return the slots of a run, each paired with the next variant from `alternating`."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 
@@ -45,7 +45,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import require_role
 from splitbrain.core.value import Value
 
-Proof: TypeAlias = Mapping[str, object] | Sequence[object] | float | None
+Proof = Mapping[str, object] | Sequence[object] | float | None
 """What shows that a fault is active, as JSON."""
 
 LAYERED_FACETS = (

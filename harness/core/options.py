@@ -12,15 +12,13 @@ import re
 from collections.abc import Mapping, Sequence
 from functools import cache
 from types import UnionType
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 from msgspec import inspect
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
-
-S = TypeVar("S", bound=msgspec.Struct)
 
 _NUMBER = re.compile(r" *-?[0-9]{1,18}(?:\.[0-9]+)? *")
 
@@ -32,7 +30,7 @@ _TYPE_DESCRIPTIONS: Mapping[type[inspect.Type], str] = {
 }
 
 
-def options_of(
+def options_of[S: msgspec.Struct](
     kind: type[S],
     given: Mapping[str, object],
     *,

@@ -32,18 +32,15 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast, get_args, get_origin
-
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., object])
+from typing import TYPE_CHECKING, Annotated, Any, cast, get_args, get_origin
 
 if TYPE_CHECKING:
-    from typing_extensions import override as override  # noqa: PLC0414 - type checkers bring it
+    from typing import override as override  # noqa: PLC0414 - type checkers bring it
 elif hasattr(typing, "override"):
     override = typing.override
 else:
 
-    def override(method: F, /) -> F:
+    def override[F: Callable[..., object]](method: F, /) -> F:
         """Mark a method, so that a type checker reports it if no base class has its name."""
         return method
 
@@ -97,7 +94,7 @@ class MemberSpec:
     """Whether `plugins/calls.py` guards each call, that is, limits its time and checks its result.
     If not, the code that calls the method must itself run under such a guard."""
 
-    def __call__(self, function: F) -> F:
+    def __call__[F: Callable[..., object]](self, function: F) -> F:
         """Register this spec for the decorated method, which stays unchanged."""
         _BASE_METHOD_SPECS[function] = self
         return function
@@ -218,7 +215,7 @@ def _evaluate_annotation(annotation: str, base: type) -> Any:  # noqa: ANN401
     return eval(annotation, module, ChainMap(module, vars(builtins), unknown_names))
 
 
-def implemented(bound: F) -> F | None:
+def implemented[F: Callable[..., object]](bound: F) -> F | None:
     """Return a method of a plug-in, or None if it is only the default of the base class."""
     function = getattr(bound, "__func__", bound)
     is_default = inspect.isfunction(function) and function in _BASE_METHOD_SPECS
@@ -265,7 +262,7 @@ class _ComputedDefault:
         return self.compute(owner if plugin is None else plugin)
 
 
-def computed_default(compute: Callable[[Any], T]) -> T:
+def computed_default[T](compute: Callable[[Any], T]) -> T:
     """Return a default that is computed from a plug-in, or from its class if it is read there.
 
     Unlike a property, it can be assigned to.

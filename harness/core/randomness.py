@@ -14,11 +14,8 @@ import hashlib
 import math
 from collections.abc import Sequence
 from functools import cache
-from typing import TypeVar
 
 import msgspec
-
-T = TypeVar("T")
 
 _MASK = (1 << 64) - 1
 _GOLDEN = 0x9E3779B97F4A7C15
@@ -73,11 +70,11 @@ class Keyed(msgspec.Struct, frozen=True, gc=False):
         # Treat the 64 bits as a fraction in [0, 1), multiply it by `below`, and round down.
         return (mix(self.state, number) * below) >> 64
 
-    def choice(self, items: Sequence[T], number: int = 0) -> T:
+    def choice[T](self, items: Sequence[T], number: int = 0) -> T:
         """Return one of the items."""
         return items[self.integer(len(items), number)]
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         """Return the items in random order."""
         permutation = list(items)
         for i in range(len(permutation) - 1, 0, -1):
@@ -86,6 +83,6 @@ class Keyed(msgspec.Struct, frozen=True, gc=False):
             permutation[i], permutation[j] = permutation[j], permutation[i]
         return permutation
 
-    def sample(self, items: Sequence[T], count: int) -> list[T]:
+    def sample[T](self, items: Sequence[T], count: int) -> list[T]:
         """Return `count` different items, in random order."""
         return self.shuffled(items)[:count]

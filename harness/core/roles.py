@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 from msgspec import structs
@@ -18,7 +18,7 @@ from splitbrain.core.value import Value
 
 if TYPE_CHECKING:
     # A name, a class or a `System`. That class has roles, so importing it would make a circle.
-    _System: TypeAlias = Any
+    type _System = Any
 else:
     _System = str  # msgspec decodes stored roles, which always give their system by name
 
@@ -47,7 +47,7 @@ class Role(msgspec.Struct, frozen=True, omit_defaults=True):
     """How many of its nodes may fail while the system serves on: "minority", or a number."""
 
 
-Roles: TypeAlias = Mapping[str, Role]
+Roles = Mapping[str, Role]
 
 
 def assign_nodes_to_roles(declared: Roles, carried: Roles, nodes: Sequence[str]) -> Roles:

@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from splitbrain.core.journal import Note
 
@@ -97,9 +97,6 @@ class _Verdict(Protocol):
     def with_rules(self, records: Iterable[AppliedRule]) -> Self: ...
     def with_only_reason(self, reason: str) -> Self: ...
     def without(self, anomalies: Sequence[Any]) -> Self: ...
-
-
-V = TypeVar("V", bound=_Verdict)
 
 
 class Rule(Enum):
@@ -589,7 +586,7 @@ class Rule(Enum):
         """Return the record that this rule applied. excused: the name of an anomaly."""
         return AppliedRule(rule=str(self), text=text, excused=excused, node=node, daemon=daemon)
 
-    def apply(self, verdict: V, *texts: str, excused: str | None = None) -> V:
+    def apply[V: _Verdict](self, verdict: V, *texts: str, excused: str | None = None) -> V:
         """Return the verdict after this rule's action, with a record for each text.
 
         texts: one line for each case to which the rule applies. Without any, nothing changes.
@@ -603,12 +600,14 @@ class Rule(Enum):
             excused = None
         return verdict.with_rules(self.record(text, excused) for text in texts)
 
-    def discard(self, verdict: V, text: str) -> V:
+    def discard[V: _Verdict](self, verdict: V, text: str) -> V:
         """Replace a meaningless verdict by an unknown one, without anomalies or statistics."""
         verdict = verdict.with_only_reason(text)
         return self.withdraw(verdict, text) if verdict.anomalies else self.apply(verdict, text)
 
-    def withdraw(self, verdict: V, text: str, anomalies: Sequence[Any] | None = None) -> V:
+    def withdraw[V: _Verdict](
+        self, verdict: V, text: str, anomalies: Sequence[Any] | None = None
+    ) -> V:
         """Return the verdict without these anomalies, by default all, and with records of them."""
         anomalies = verdict.anomalies if anomalies is None else anomalies
         if not anomalies:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn, Protocol, TypeAlias, runtime_checkable
+from typing import TYPE_CHECKING, NoReturn, Protocol, runtime_checkable
 
 import msgspec
 
@@ -66,7 +66,7 @@ class ClientGone(msgspec.Struct, frozen=True, gc=False):
     token: int
 
 
-Event: TypeAlias = ReceivedBytes | RequestedBytes | ClientGone
+Event = ReceivedBytes | RequestedBytes | ClientGone
 
 
 class Step(msgspec.Struct):

@@ -236,7 +236,7 @@ def _is_dump(result: object) -> bool:
         return isinstance(result, Mapping) and all(
             isinstance(node, str) and json.encode(content) for node, content in result.items()
         )
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return False
 
 

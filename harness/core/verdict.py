@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Annotated, Any, NamedTuple, TypeAlias
+from typing import Annotated, Any, NamedTuple
 
 from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
 from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
@@ -41,7 +41,7 @@ class Status(StrEnum):
 
 
 _RANK = {Status.VALID: 0, Status.UNKNOWN: 1, Status.INVALID: 2}
-Data: TypeAlias = Any
+type Data = Any
 """A JSON value, or one of numpy or pandas, which is converted when its checker returns."""
 LOST_WRITES = "lost_writes"
 """The figure in which a checker may list the `invoke_index` of every lost write."""

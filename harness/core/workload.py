@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from splitbrain.core.former_names import former_names
 from splitbrain.core.value import Value
@@ -121,7 +121,7 @@ def merge_facts(system: Mapping[str, Value], workload: Mapping[str, Value]) -> M
     return {**workload, **system, **declared}
 
 
-Drawable: TypeAlias = Mapping[str, Sequence[Value]]
+Drawable = Mapping[str, Sequence[Value]]
 """The values that a hunt may try, by the name of the option or parameter."""
 
 

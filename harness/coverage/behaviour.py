@@ -279,7 +279,7 @@ def trace_times(records: Sequence[Mapping[str, Value]], first_ns: int) -> Intege
     try:
         wall = np.fromiter(map(itemgetter("wall_ns"), records), np.int64, len(records))
         boot = np.fromiter(map(itemgetter("boot_ns"), records), np.int64, len(records))
-    except (KeyError, TypeError, ValueError, OverflowError):
+    except KeyError, TypeError, ValueError, OverflowError:
         return None
     by_wall = np.diff(wall)
     by_boot = np.diff(boot)

@@ -21,15 +21,13 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import TypeVar, cast
+from typing import cast
 
 from splitbrain.core.former_names import RENAMED, load, warn_once
 from splitbrain.deprecated.names import MODULES, MOVED, NAMES
 
-F = TypeVar("F", bound=Callable[..., object])
 
-
-def former_argument(former: str, now: str) -> Callable[[F], F]:
+def former_argument[F: Callable[..., object]](former: str, now: str) -> Callable[[F], F]:
     """Return a decorator that lets a function take an argument by its former name."""
 
     def decorate(function: F) -> F:

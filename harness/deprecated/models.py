@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import functools
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.core.former_names import warn_once
 from splitbrain.core.operation import Operation, Outcome
 
-T = TypeVar("T", bound=type)
 
-
-def with_former_methods(model: T) -> T:
+def with_former_methods[T: type](model: T) -> T:
     """Let a model class have `initial(value)`, and `step(state, f, argument, result, applied)`."""
     cls: Any = model
     step = cls.step

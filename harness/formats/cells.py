@@ -183,5 +183,5 @@ def _parse_text(text: str) -> Value:
         return text
     try:
         return require_value(json.loads(text))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text

@@ -202,7 +202,7 @@ def _parse_regular(text: str) -> list[Value] | None:
                 values.append(
                     escape_string(token[1:-1]) if token[0] == '"' else _cached_atom(token)
                 )
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
     return None if opened else values
 
@@ -414,7 +414,7 @@ def _looks_like_json(text: str) -> bool:
         return False
     try:
         return canonical(require_value(from_canonical(text))) == text
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         return False
 
 

@@ -157,7 +157,7 @@ def history_of_key(history: History, name: str) -> History:
 def _as_json(name: str) -> str | None:
     try:
         return canonical(from_canonical(name))
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         return None
 
 

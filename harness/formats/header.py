@@ -87,7 +87,7 @@ def read_header(path: Path) -> Header | None:
     require_shallow(text, path, number)
     try:
         fields = msgspec.convert(require_value(msgspec.json.decode(text)), _Fields)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         raise_malformed(f"the header is not of version {VERSION}", path, number)
     checkers = tuple((checker.name, checker.parameters) for checker in fields.checkers)
     return Header(facts=fields.facts, checkers=checkers, first_writes=fields.first_writes)

@@ -302,7 +302,7 @@ def classify_line(line: bytes, read: ExactLineReader, reader_state: ReaderState)
     probed = ReaderState()
     try:
         event = read(text.decode(), probed)
-    except (MalformedHistoryError, ValueError):
+    except MalformedHistoryError, ValueError:
         return odd
 
     has_varying_field_names = any(_MARKER_PREFIX in name for name in probed.ignored_names)

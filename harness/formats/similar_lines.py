@@ -102,7 +102,7 @@ class SimilarLines:
             return False
         try:
             is_taken = self._add(table, block if block.endswith(b"\n") else block + b"\n")
-        except (MalformedHistoryError, ValueError):
+        except MalformedHistoryError, ValueError:
             is_taken = False
         if not is_taken:
             self._tries_left -= 1
@@ -413,7 +413,12 @@ class _Block:
             return None
 
         # Add each distinct pair to the dictionary of the constants, as JSON.
-        texts = map("[{},{}]".format, self._items[begin].tolist(), self._items[begin + 1].tolist())
+        texts = map(
+            "[{},{}]".format,
+            self._items[begin].tolist(),
+            self._items[begin + 1].tolist(),
+            strict=False,
+        )
         codes = {text: code for code, text in enumerate(payloads.dictionary)}
         payloads.items[pair_lines] = [codes.setdefault(text, len(codes)) for text in texts]
         return CodedColumn(payloads.items, tuple(codes))

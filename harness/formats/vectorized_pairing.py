@@ -87,7 +87,7 @@ def pair_quickly(table: EventTable, path: Path, *, observe_failed_cas: bool) -> 
         return None
     try:
         paired = _Quick(table, path, observe_failed_cas).run()
-    except (_IrregularError, OverflowError, MalformedHistoryError):
+    except _IrregularError, OverflowError, MalformedHistoryError:
         return None
     if len(paired.history) > _TRIM_MEMORY_ABOVE:
         give_back_memory()
@@ -337,7 +337,9 @@ class _Quick:
         completed = event_values[self._completion]
 
         # The readers of tables use one object for equal cells, which then need not be compared.
-        may_differ = np.fromiter(map(is_not, invoked, completed), np.bool_, len(completed))
+        may_differ = np.fromiter(
+            map(is_not, invoked, completed, strict=False), np.bool_, len(completed)
+        )
         self._require_usual_completions(invoked, completed, may_differ)
         self._clear_read_arguments(invoked)
         # A drain empties a queue. If it only reports that the queue is exhausted, it returned [].
@@ -527,7 +529,7 @@ def _are_same(column: Column, left: Integers, right: Integers) -> bool:
     if isinstance(left_values, IntegerColumn) and isinstance(right_values, IntegerColumn):
         same_items = left_values.items == right_values.items
         return bool((same_items & (left_values.present == right_values.present)).all())
-    return all(map(same, iterate(left_values), iterate(right_values)))
+    return all(map(same, iterate(left_values), iterate(right_values), strict=False))
 
 
 def _compact(column: Column) -> Column:

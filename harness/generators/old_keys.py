@@ -14,13 +14,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Generic, TypeVar
 
 import msgspec
 
 from splitbrain.core.randomness import Keyed
-
-T = TypeVar("T")
 
 FIRST_RETURN_SHARE = 0.7
 NEXT_RETURN_SHARE = 0.8
@@ -39,14 +36,14 @@ def short_turn(operations: int) -> int:
     return min(operations, max(SHORTEST_TURN, operations // SHORT_TURN_PARTS))
 
 
-class _Resting(msgspec.Struct, Generic[T], frozen=True):
+class _Resting[T](msgspec.Struct, frozen=True):
     """A key that returns once `due_turn` turns have ended."""
 
     due_turn: int
     key: T
 
 
-class OldKeys(msgspec.Struct, Generic[T], frozen=True):
+class OldKeys[T](msgspec.Struct, frozen=True):
     """The keys that rest, each with whatever the load must remember of it."""
 
     rng: Keyed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from splitbrain.controller.background import repeating
 from splitbrain.core.errors import HarnessError, InterruptedRunError
@@ -16,8 +16,6 @@ from splitbrain.parallel.calls.executor import POLL_S, SerialExecutor, Workers
 from splitbrain.parallel.clusters.call import Call
 from splitbrain.parallel.clusters.pool import Pool, Run
 from splitbrain.runs.deadline import time_is_up
-
-T = TypeVar("T")
 
 
 class Runner(Workers[TrialResult], AbstractContextManager[object], Protocol):
@@ -37,7 +35,7 @@ class Runner(Workers[TrialResult], AbstractContextManager[object], Protocol):
     def stop_runs(self) -> None:
         """Ask the unfinished runs to end early. `done` still returns their results."""
 
-    def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
+    def call[T](self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         """Perform work that is not a run, such as shrinking a failure.
 
         When `act` has ended, `then` is called with the job that holds its result.
@@ -91,7 +89,7 @@ class ExecutorRunner:
     def stop_runs(self) -> None:
         """Do nothing: simulated runs are short, and a run on real nodes blocks this process."""
 
-    def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
+    def call[T](self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         self._callbacks[self.executor.submit(act)] = then
 
     def done(self, timeout_s: float | None) -> Sequence[TrialResult]:
@@ -153,7 +151,7 @@ class PoolRunner:
             run.is_stopped = True
         self.pool.poll()
 
-    def call(self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
+    def call[T](self, act: Callable[[], T], then: Callable[[Job[T]], None]) -> None:
         # Call `act` right here. The executor only serves to wrap its outcome in a `Job`.
         executor = SerialExecutor()
         executor.submit(act)

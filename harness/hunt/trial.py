@@ -26,7 +26,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TypeAlias
 
 import msgspec
 
@@ -80,7 +79,7 @@ SEARCH_S = 10.0
 """The time limit of a checker in a hunt, such as for finding a linearization. Checking the stored
 run with `splitbrain check` uses the checker's usual limit."""
 
-Ending: TypeAlias = tuple[str, str, str]
+type Ending = tuple[str, str, str]
 """How an operation ended. A success is, for example, ("ok", "served_by", "n1"), and any other
 outcome has its error instead of the node, as in ("info", "error", "timeout")."""
 
@@ -411,7 +410,7 @@ def _load_coverage(result: RunResult, goals: Sequence[Goal]) -> RunCoverage:
     try:
         data = (result.path / COVERAGE).read_bytes()
         stored = msgspec.json.decode(data, type=RunCoverage)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return RunCoverage.of(result.evidence, goals)
     return replace(stored, reached=reached(goals, result.evidence))
 

@@ -34,7 +34,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from splitbrain.core.fault import restrict_to_role
 from splitbrain.core.scenario import (
@@ -61,8 +60,6 @@ from splitbrain.planner.fault_kinds import (
 )
 from splitbrain.planner.situations import SILENCING_EFFECTS
 from splitbrain.planner.step_writer import INSTANT, SOME_REQUESTS, StepWriter, get_outage_parameters
-
-T = TypeVar("T")
 
 CHAIN_LENGTHS = (3, 4, 5)
 """How many leaders fail in one chain. Replicas are compared only between chains."""
@@ -324,7 +321,7 @@ class ChainWriter(StepWriter):
         # Only `stall_s` ends a scenario, so the overall timeout is doubled to expire after it.
         self.steps.append(AwaitWrites(1, 2 * within_s, stall_s=within_s))
 
-    def _draw_subset(self, options: Sequence[T]) -> list[T]:
+    def _draw_subset[T](self, options: Sequence[T]) -> list[T]:
         return [option for option in options if self._happens(OPTION_SHARE)]
 
     def _happens(self, share: float) -> bool:

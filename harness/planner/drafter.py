@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Mapping
-from typing import TypeVar
 
 from splitbrain.core.scenario import Scenario
 from splitbrain.core.value import Value
@@ -26,8 +25,6 @@ from splitbrain.planner.scenario_writer import (
 from splitbrain.planner.situations import Situation, State
 from splitbrain.planner.step_writer import StepWriter
 from splitbrain.planner.tries import Tries
-
-Writer = TypeVar("Writer", bound=StepWriter)
 
 
 class Drafter:
@@ -81,7 +78,7 @@ class Drafter:
         self.situation_by_name[situation.name] = situation
         return self._run.user_scenarios[situation]
 
-    def _start_scenario(
+    def _start_scenario[Writer: StepWriter](
         self, writer_class: type[Writer], situation: Situation, kind: FaultKind
     ) -> Writer:
         """Number a new scenario, and return a writer with its own randomness for it."""

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar, cast, get_origin
+from typing import Any, cast, get_origin
 
 from splitbrain.core.errors import (
     RUN_IS_STOPPING,
@@ -40,7 +40,6 @@ from splitbrain.util.signals import is_interruption
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 USUAL_S = 60.0
 """The default for how long a call may be idle. All time counts as idle, except waiting for one
@@ -166,7 +165,7 @@ def is_users(plugin: object) -> bool:
     return inner is not None and is_users(inner)
 
 
-def guard(
+def guard[T](
     role: str, plugin: object, member: Member, function: Callable[..., T]
 ) -> Callable[..., T]:
     """Return a user's method wrapped in time limits and checks, or a built-in one unchanged.
@@ -202,7 +201,7 @@ def _declare_method(result: object, spec: MemberSpec | None = None) -> Member:
     return Member(name="", type=result, spec=spec or MemberSpec(), parameters=())
 
 
-def call_plugin(
+def call_plugin[T](
     what: str,
     act: Callable[[], T],
     *,
@@ -364,7 +363,7 @@ def _in_brackets(location: str | None) -> str:
     return f" ({location})" if location else ""
 
 
-def _in_batches(call: _Call, records: Iterator[T]) -> Iterator[T]:
+def _in_batches[T](call: _Call, records: Iterator[T]) -> Iterator[T]:
     """Yield what a user's iterator yields, with one guarded call for many records."""
     batch: list[T] = []
 

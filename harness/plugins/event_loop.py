@@ -13,7 +13,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from inspect import isawaitable
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.core.client import CancelledOperationError, OperationTimeoutError
 from splitbrain.plugins.abandoned_tasks import abandon
@@ -22,7 +22,6 @@ from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 CLOSE_S = 0.5
 """How long a client gets to close its connections."""
@@ -58,7 +57,7 @@ class EventLoop:
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
-    def wait(self, work: Awaitable[T], limit_s: float | None) -> T:
+    def wait[T](self, work: Awaitable[T], limit_s: float | None) -> T:
         """Return the result of a coroutine, which is cancelled when the time is up.
 
         Raises: OperationTimeoutError if time runs out, even if the coroutine ignores being
@@ -140,7 +139,7 @@ class EventLoop:
             self._loop.run_until_complete(asyncio.wait(tasks, timeout=CANCEL_S))
 
 
-async def _run_with_timeout(
+async def _run_with_timeout[T](
     work: Awaitable[T], limit_s: float | None
 ) -> tuple[asyncio.Future[T], bool]:
     """Return the task of a coroutine, and whether it was done in time; if not, cancel it."""

@@ -222,7 +222,7 @@ def named_object(name: str) -> object:
     try:
         with closing(OwnFolder(os.environ[_FOLDER_VARIABLE])) as folder:
             pickled = folder.read(name)
-    except (KeyError, OSError):
+    except KeyError, OSError:
         raise UsageError(str(why_only_here([name])), advice=_ADVICE) from None
     try:
         thing: object = pickle.loads(pickled)

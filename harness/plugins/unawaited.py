@@ -14,18 +14,16 @@ import warnings
 from collections.abc import Callable
 from contextvars import ContextVar
 from types import CoroutineType
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.plugins.tracebacks import own_location
-
-T = TypeVar("T")
 
 _HOOK = "_warn_unawaited_coroutine"
 _warn = getattr(warnings, _HOOK, lambda _: None)
 _MISTAKES: ContextVar[list[str] | None] = ContextVar("unawaited", default=None)
 
 
-def noticing(mistakes: list[str], function: Callable[..., T], *arguments: object) -> T:
+def noticing[T](mistakes: list[str], function: Callable[..., T], *arguments: object) -> T:
     """Call a function, and add a line to `mistakes` for each `await` that it or its tasks omit."""
     token = _MISTAKES.set(mistakes)
     try:

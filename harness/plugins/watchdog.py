@@ -33,15 +33,13 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.core.plugin import is_harness_module
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.heartbeat import HEARTBEAT
 from splitbrain.plugins.tracebacks import stack_location, user_frames
 from splitbrain.util.thread_frames import thread_frames
-
-T = TypeVar("T")
 
 TICK_S = 0.05
 LONGEST_TICK_S = 1.0
@@ -302,7 +300,7 @@ os.register_at_fork(after_in_child=_WATCHDOG.reset)
 _CURRENT: contextvars.ContextVar[_Call | None] = contextvars.ContextVar("call", default=None)
 
 
-def watched(
+def watched[T](
     act: Callable[[], T], limits: TimeLimits, step: Callable[[], Step | None] | None = None
 ) -> T:
     """Call a function, and return its result.
@@ -333,7 +331,7 @@ def with_heartbeat(limits: TimeLimits) -> Iterator[None]:
         _WATCHDOG.remove(call)
 
 
-def _enter(call: _Call, act: Callable[[], T]) -> T:
+def _enter[T](call: _Call, act: Callable[[], T]) -> T:
     token = _CURRENT.set(call)
     try:
         call.thread = threading.get_ident()
@@ -344,7 +342,7 @@ def _enter(call: _Call, act: Callable[[], T]) -> T:
         _CURRENT.reset(token)
 
 
-def _call_in_main_thread(call: _Call, act: Callable[[], T]) -> T:
+def _call_in_main_thread[T](call: _Call, act: Callable[[], T]) -> T:
     if signal.getsignal(_SIGNAL) is not _interrupt:
         # The handler is never removed, since a signal may arrive after the call has returned.
         signal.signal(_SIGNAL, _interrupt)
@@ -402,7 +400,7 @@ def _raise_at_next_line(_frame: FrameType, event: str, _argument: object) -> Any
     return _raise_at_next_line
 
 
-def _call_in_new_thread(call: _Call, act: Callable[[], T]) -> T:
+def _call_in_new_thread[T](call: _Call, act: Callable[[], T]) -> T:
     """Call a function in a new thread, which has the network namespace of this one."""
     results: list[T] = []
     errors: list[BaseException] = []

@@ -9,20 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from os import PathLike
-from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from splitbrain.core.names import did_you_mean
 
 if TYPE_CHECKING:
     from splitbrain import Checker, Nemesis, Objectives, Schedule, System, Workload
 
-T = TypeVar("T")
 
-File: TypeAlias = str | PathLike[str]
-Plugin: TypeAlias = File | Callable[..., object] | T
+type File = str | PathLike[str]
+type Plugin[T] = File | Callable[..., object] | T
 """A name as on the command line, a class, or an instance."""
-Several: TypeAlias = T | Collection[T]
-Settings: TypeAlias = Mapping[str, object] | Several[str]
+type Several[T] = T | Collection[T]
+type Settings = Mapping[str, object] | Several[str]
 
 
 class _Common(TypedDict, total=False):

@@ -152,7 +152,7 @@ class GuardHooks:
             self._is_enabled = True
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         """Set the filter, which pytest removes after each test."""
         self._item = item
         with self.ending_with_guards(item):
@@ -161,13 +161,13 @@ class GuardHooks:
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """Raise the guards that the test has deferred."""
         with self.ending_with_guards(item):
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
         """Raise the guards that the test's fixtures have deferred."""
         with self.ending_with_guards(item):
             yield

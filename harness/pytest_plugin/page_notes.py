@@ -46,7 +46,7 @@ _NOTES = pytest.StashKey[_Notes]()
 class OutputPlugin:
     """The pytest plug-in that listens to the output of the tests that use splitbrain."""
 
-    def _listen(self, item: pytest.Item) -> Generator[None, None, None]:
+    def _listen(self, item: pytest.Item) -> Generator[None]:
         __tracebackhide__ = True
         if SEED_FIXTURE not in getattr(item, "fixturenames", ()):
             return (yield)
@@ -55,15 +55,15 @@ class OutputPlugin:
 
     # These are the innermost wrappers, so that pytest has begun to capture by then.
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         return (yield from self._listen(item))
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         return (yield from self._listen(item))
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
         return (yield from self._listen(item))
 
 
@@ -190,7 +190,7 @@ def _read_source(function: object) -> SourceExcerpt | None:
         original = inspect.unwrap(function)  # type: ignore[arg-type]
         lines, first_number = inspect.getsourcelines(original)
         file = Path(inspect.getfile(original)).name
-    except (OSError, TypeError, ValueError, SyntaxError):
+    except OSError, TypeError, ValueError, SyntaxError:
         return None
     return SourceExcerpt(_repair(file), max(1, first_number), "".join(lines)[:TEXT_LIMIT])
 

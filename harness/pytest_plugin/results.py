@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from splitbrain.core.exit_code import VALID
 
@@ -23,7 +23,6 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.core.verdict import Status, Verdict
     from splitbrain.store.summary_file import HuntedFailure, HuntSummary
 
-T = TypeVar("T")
 
 MARGIN = 14
 """The columns that pytest needs: it begins each line of a failure with "E", and indents it."""
@@ -160,7 +159,7 @@ class Hunted:
         return f"<Hunted {self._headline}>"
 
 
-def _capture_report(show: Callable[[Console, T], None], value: T, width: int) -> str:
+def _capture_report[T](show: Callable[[Console, T], None], value: T, width: int) -> str:
     """Return the report that a function prints."""
     from rich.console import Console  # noqa: PLC0415 - only a failing test needs it
 

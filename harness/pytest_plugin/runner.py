@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 import pytest
 
@@ -38,7 +38,6 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
-Outcome = TypeVar("Outcome", bound="Checked | Hunted | Recheck")
 
 WITNESS: pytest.StashKey[Witness] = pytest.StashKey()
 """Set in a session that runs a test for a sweep."""
@@ -104,7 +103,7 @@ class Runner:
             advice = "debug one of its runs with `splitbrain run --replay RUN --debug`"
             pytest.fail(f"--splitbrain-debug does not apply to {method}(): {advice}", pytrace=False)
 
-    def _remember(self, outcome: Outcome) -> Outcome:
+    def _remember[Outcome: Checked | Hunted | Recheck](self, outcome: Outcome) -> Outcome:
         self.outcomes.insert(0, outcome)
         del self.outcomes[_OUTCOMES_KEPT:]
         return outcome

@@ -162,7 +162,7 @@ def _are_different(first: object, second: object) -> bool:
     """Compare two parameters as pytest does, for which arrays are equal only to themselves."""
     try:
         return first is not second and not bool(first == second)
-    except (ValueError, RuntimeError):
+    except ValueError, RuntimeError:
         return True
 
 

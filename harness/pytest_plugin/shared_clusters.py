@@ -103,7 +103,7 @@ class SharedClusters:
         return value
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         """Let the load go on before the test's own fixtures are set up."""
         self._test = _Test(item)
         for shared in self._shared:
@@ -111,7 +111,7 @@ class SharedClusters:
         return (yield)
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """Tell a test what has become of its clusters, and stop them if it is interrupted."""
         for shared in self._list_used():
             if culprit := self._broken_by.pop((shared.fixture, shared.request.node), None):
@@ -164,7 +164,7 @@ class SharedClusters:
         return report
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_teardown(self, nextitem: pytest.Item | None) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self, nextitem: pytest.Item | None) -> Generator[None]:
         """Check the steps of the test's own fixtures, and drop the clusters that have ended."""
         # The callbacks run last to first, and each does so whatever has failed before it.
         with ExitStack() as afterwards:
@@ -176,7 +176,7 @@ class SharedClusters:
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
+    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None]:
         """End the clusters that an interrupted session has left, while reports can still be made.
 
         pytest would tear their fixtures down later, and let a verdict end the process.

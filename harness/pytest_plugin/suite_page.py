@@ -162,7 +162,7 @@ def _bring_page(source: Path, store: Path) -> Path | None:
             page = link_run(source.parent, store) / PAGE
         else:
             page = _bring_summary(source, store)
-    except (OSError, HarnessError):  # a test may delete its runs; the others still get links
+    except OSError, HarnessError:  # a test may delete its runs; the others still get links
         return None
     _link_back(page, store)
     return page if page.is_file() else None

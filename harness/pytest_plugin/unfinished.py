@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 
 class _Stoppable(Protocol):
@@ -16,12 +16,11 @@ class _Stoppable(Protocol):
     def stop(self) -> None: ...
 
 
-B = TypeVar("B", bound=_Stoppable)
-"""The block of `start`."""
+class Unfinished[B: _Stoppable]:
+    """The blocks of one test that it has not left, and its runs that have not ended.
 
-
-class Unfinished(Generic[B]):
-    """The blocks of one test that it has not left, and its runs that have not ended."""
+    `B` is the block of `start`.
+    """
 
     def __init__(self) -> None:
         self.unentered_blocks: list[B] = []

@@ -12,7 +12,7 @@ from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from splitbrain.core.errors import SetupError
 from splitbrain.releases.architecture import architecture, is_native
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from rattler import RepoDataRecord
 
 CHANNEL = "conda-forge"
-T = TypeVar("T")
 _SETTINGS = (
     *("~/.condarc", "~/.conda/.condarc", "~/.conda/condarc", "~/.config/conda/.condarc"),
     *("~/.config/conda/condarc", "/etc/conda/.condarc", "/etc/conda/condarc"),
@@ -109,7 +108,7 @@ def _rattler() -> Any:  # noqa: ANN401 - an optional package, which may be missi
     return rattler
 
 
-def _run_request(request: Coroutine[Any, Any, T]) -> T:
+def _run_request[T](request: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine of rattler to its end. Raises: SetupError for any failure."""
 
     async def perform() -> T:

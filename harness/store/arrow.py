@@ -363,7 +363,7 @@ class _Reader:
             try:
                 value = require_value(from_canonical(text))
                 is_canonical = value is not None and canonical(value) == text
-            except (ValueError, msgspec.MsgspecError, RecursionError):
+            except ValueError, msgspec.MsgspecError, RecursionError:
                 is_canonical = False
             if not is_canonical:
                 self._refuse(

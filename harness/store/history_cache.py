@@ -61,7 +61,7 @@ def read_columns(run: Path) -> Evidence | None:
         if journal is None or journal.invokes != count:
             return None
         history = history_of(parts, run)
-    except (StoreError, UsageError):
+    except StoreError, UsageError:
         return None
     if len(history) != count:
         return None

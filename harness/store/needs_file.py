@@ -39,7 +39,7 @@ def origin_of(run: Path, symptom: Symptom) -> Origin | None:
     """Return the origin of a shrink that starts from this run; None if its plan is unreadable."""
     try:
         plan = msgspec.json.encode(read_json_file(run / "plan.json"))
-    except (OSError, UsageError):
+    except OSError, UsageError:
         return None
     return Origin(run.resolve().name, hashlib.sha256(plan).hexdigest(), symptom)
 

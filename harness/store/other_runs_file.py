@@ -29,6 +29,6 @@ def read_other_runs(run: Path) -> OtherRuns:
     try:
         if (run / OTHER_RUNS).is_file():
             return msgspec.convert(read_json_file(run / OTHER_RUNS), OtherRuns, str_keys=True)
-    except (OSError, UsageError, msgspec.ValidationError):
+    except OSError, UsageError, msgspec.ValidationError:
         pass
     return OtherRuns()

@@ -243,7 +243,7 @@ def _depth(kind: pa.DataType) -> int:
 def _facts(metadata: Mapping[bytes, bytes], path: Path) -> Mapping[str, Value]:
     try:
         facts = require_value(msgspec.json.decode(metadata.get(_FACTS, b"{}")))
-    except (ValueError, msgspec.MsgspecError, RecursionError):
+    except ValueError, msgspec.MsgspecError, RecursionError:
         facts = None
     if not isinstance(facts, dict):
         raise MalformedHistoryError("its metadata hold facts that are no JSON object", path=path)

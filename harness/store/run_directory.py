@@ -23,7 +23,7 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import BinaryIO, TypeVar, get_type_hints
+from typing import BinaryIO, get_type_hints
 
 import msgspec
 
@@ -59,8 +59,6 @@ from splitbrain.store.reading import (
 from splitbrain.store.seal import seal
 from splitbrain.store.trace_file import path_of, read_trace, write_trace
 from splitbrain.util.linux import reserve_space
-
-T = TypeVar("T")
 
 COVERAGE = "coverage.json"
 """The behaviours that a run showed, and the goals that it reached."""
@@ -558,7 +556,7 @@ def _read_json(path: Path) -> Value:
     return read_json_file(path) if os.path.lexists(path) else None
 
 
-def _read_as(path: Path, read: Callable[[Value], T]) -> T | None:
+def _read_as[T](path: Path, read: Callable[[Value], T]) -> T | None:
     """Read a JSON file and convert its value; return None if it is missing or holds null."""
     value = _read_json(path)
     with named(path):
@@ -591,7 +589,7 @@ def _read_messages(file: Path) -> tuple[Message, ...] | None:
     return tuple(_read_lines(file, "message", Message.from_value)) if file.is_file() else None
 
 
-def _read_lines(file: Path, what: str, read: Callable[[Value], T]) -> list[T]:
+def _read_lines[T](file: Path, what: str, read: Callable[[Value], T]) -> list[T]:
     """Read a file with one JSON value a line. what: its kind, for the error message."""
     records = []
     for number, line in enumerate(io.BytesIO(read_regular(file, TRACE_LIMIT_BYTES)), start=1):
@@ -666,5 +664,5 @@ def plan_from_value(value: Value) -> Plan:
         raise UsageError(f"this is not the plan of a run: {error}") from error
 
 
-def _convert_list(value: Value, convert: Callable[[Value], T]) -> tuple[T, ...] | None:
+def _convert_list[T](value: Value, convert: Callable[[Value], T]) -> tuple[T, ...] | None:
     return tuple(map(convert, value)) if isinstance(value, list) else None

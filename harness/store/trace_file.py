@@ -108,7 +108,7 @@ class StoredRecords(IndexedRecords):
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Sequence):
             return NotImplemented
-        return len(self) == len(other) and all(map(dict.__eq__, self, other))  # type: ignore[arg-type]
+        return len(self) == len(other) and all(map(dict.__eq__, self, other, strict=False))  # type: ignore[arg-type]
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -196,7 +196,7 @@ def _decode_block(data: bytes, path: Path, first_line_number: int) -> Sequence[R
     lines = data.removesuffix(b"\n").split(b"\n")
     try:
         records: list[Record] = _decode_lines(data)
-    except (ValueError, RecursionError):  # includes the errors of msgspec and of Unicode
+    except ValueError, RecursionError:  # includes the errors of msgspec and of Unicode
         records = []
 
     # If something is wrong, decode line by line, so that the error names its line.

@@ -31,7 +31,7 @@ def unpack(stream: BufferedIOBase, folder: Path, limit_bytes: int) -> tuple[int,
                 file.parent.mkdir(parents=True, exist_ok=True)
                 total += copy_sparsely(source, file, limit_bytes - total)
                 file = None
-    except (tarfile.TarError, EOFError):
+    except tarfile.TarError, EOFError:
         if file is not None:
             file.unlink()
         return total, False

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 _WIDTH = 16
 _EMPTY: tuple[Any, ...] = (None,) * _WIDTH
 
 
 @dataclass(frozen=True, slots=True)
-class FrozenTable(Generic[T]):
+class FrozenTable[T]:
     """Values by integers that are not negative."""
 
     _root: tuple[Any, ...] | None = None

@@ -15,13 +15,10 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
-from typing import Generic, TypeVar
 
 from splitbrain.controller.background import in_background
 from splitbrain.util.linux import IS_LINUX
 from splitbrain.util.machine_load import Load, Sample, free_memory, sample
-
-T = TypeVar("T")
 
 _POLL_S = 0.05
 _SAMPLES_FOR_LOAD = 8
@@ -31,7 +28,7 @@ _MOST_FOR_EACH_CORE = 12
 _SPARE_BYTES = 1 << 30
 
 
-class Lanes(Generic[T]):
+class Lanes[T]:
     """Calls functions in threads. fixed_count: how many at a time, whatever the load."""
 
     def __init__(self, fixed_count: int | None) -> None:

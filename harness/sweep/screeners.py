@@ -71,7 +71,7 @@ class Screeners:
             cluster = self._idle.pop() if self._idle else _KeptCluster(bench.open_another())
         try:
             recovery = cluster.screen(survey, crash, patience_s)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             cluster.hang_up()
             ending = cluster.process.result()
             if bench.is_stopped():  # then its run, with all its images, explains nothing

@@ -8,16 +8,13 @@ on others.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
-T = TypeVar("T")
-
-Without = Callable[[tuple[T, ...], range], tuple[T, ...] | None]
+type Without[T] = Callable[[tuple[T, ...], range], tuple[T, ...] | None]
 """Takes the current items and the range to remove; returns the items that are left if the failure
 persists, else None."""
 
 
-def reduced(
+def reduced[T](
     items: Sequence[T], without: Without[T], may_go_on: Callable[[], bool]
 ) -> tuple[T, ...]:
     """Return a minimal list of items that still fails, in the original order.
@@ -35,7 +32,7 @@ def reduced(
     return kept
 
 
-def _pass(
+def _pass[T](
     kept: tuple[T, ...], size: int, without: Without[T], may_go_on: Callable[[], bool]
 ) -> tuple[tuple[T, ...], bool]:
     """Try to remove each range of `size` neighbours; return the rest, and whether it shrank."""

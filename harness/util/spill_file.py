@@ -14,9 +14,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, TypeVar
-
-T = TypeVar("T")
+from typing import IO
 
 _ALIGNMENT = 64
 _maps = weakref.WeakSet[mmap.mmap]()
@@ -44,7 +42,7 @@ class Shelf:
                 weakref.finalize(self, self._file.close)
                 break
 
-    def put(self, item: T) -> Callable[[], T]:
+    def put[T](self, item: T) -> Callable[[], T]:
         """Write an object, and return a function that reads a copy of it."""
         data = pickle.dumps(item, pickle.HIGHEST_PROTOCOL)
         offset = self._write(memoryview(data))
@@ -59,7 +57,7 @@ class Shelf:
 
         return get
 
-    def mapped(self, item: T) -> T:
+    def mapped[T](self, item: T) -> T:
         """Return a copy of an object whose arrays are read-only views of the file.
 
         The kernel reads their pages when they are used, and drops them when it needs the memory.

@@ -114,7 +114,7 @@ def why_no_json(text: str) -> str:
             return f"line {error.lineno}: JSON has double quotes, null, true and false"
         odd = _odd_character(text, error.lineno, error.colno)
         return odd or f"line {error.lineno}, column {error.colno}: {error.msg}"
-    except (RecursionError, ValueError):  # the latter for an integer with thousands of digits
+    except RecursionError, ValueError:  # the latter for an integer with thousands of digits
         pass
     # Python found no syntax error, but it accepts NaN and Infinity, which JSON does not have.
     return _invalid_number(text) or "it is nested too deep, or has an invalid number"

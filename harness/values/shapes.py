@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 VALUE = "value"
 ELEMENT = "element"
@@ -33,7 +33,7 @@ KEY = "key"
 ARGUMENT = "argument"
 RESULT = "result"
 
-OpaqueValues: TypeAlias = Mapping[str, Mapping[str, Any]]
+type OpaqueValues = Mapping[str, Mapping[str, Any]]
 """By operation, the shapes of its "argument" and its "result"."""
 
 OF_REGISTERS: OpaqueValues = {
@@ -56,9 +56,9 @@ OF_REGISTER_TRANSACTIONS: OpaqueValues = {
 }
 
 LISTS = (list, tuple)
-Change: TypeAlias = Callable[[str, Any, Any, Any], Any]
+type Change = Callable[[str, Any, Any, Any], Any]
 """Gets the kind of an opaque value, its key, the value or a list of them, and the walk's state."""
-Walk: TypeAlias = Callable[[Any, Any, Any], Any]
+type Walk = Callable[[Any, Any, Any], Any]
 """Gets a key, an argument or result, and a state; returns a copy with changed opaque values."""
 
 

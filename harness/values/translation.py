@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import repeat
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Raw, json
 
@@ -22,8 +22,6 @@ from splitbrain.core.value import Value, canonical
 from splitbrain.values.shapes import ARGUMENT, ELEMENT, LISTS, RESULT, walks
 from splitbrain.values.sizes import ValueSettings
 from splitbrain.values.texts import SHORT, damage_of, json_with_numbers, number_of, text_of
-
-T = TypeVar("T")
 
 CORRUPT = "corrupt value: "
 """The prefix of the `error` of a successful operation that returned a corrupt value. The kind of
@@ -97,7 +95,7 @@ class Translation:
         if isinstance(value, LISTS):
             try:
                 return [remembered[text] for text in value]
-            except (KeyError, TypeError):  # a new text, or a list of lists
+            except KeyError, TypeError:  # a new text, or a list of lists
                 # Take each number from the cache if it is there, and verify the other items.
                 return [
                     (type(item) is str and remembered.get(item))
@@ -128,13 +126,13 @@ class Translation:
         self._known_bytes += ENTRY_BYTES + len(text)
 
 
-def with_numbers(value: T) -> T:
+def with_numbers[T](value: T) -> T:
     """Return JSON of any shape with numbers for its intact texts, as the history has them."""
     if not isinstance(value, str | list | tuple | dict):
         return value
     try:
         encoded = json.encode(value)
-    except (TypeError, ValueError, RecursionError):  # not JSON; reported when it is stored
+    except TypeError, ValueError, RecursionError:  # not JSON; reported when it is stored
         return value
     changed = json_with_numbers(encoded)
     return value if changed == encoded else cast("T", json.decode(changed))

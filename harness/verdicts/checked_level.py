@@ -140,7 +140,7 @@ def _find_implied_guarantee(system: System, workload: str, topology: Topology) -
     for related_workload in RELATED_WORKLOADS.get(workload, ()):
         try:
             promised = _find_declared_guarantee(system, related_workload, topology)
-        except (ContractError, PluginError, UsageError):
+        except ContractError, PluginError, UsageError:
             continue  # `guarantee` need only know the workloads that its author runs
         if promised is None:
             continue

@@ -16,7 +16,7 @@ from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from threading import Lock
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 import msgspec
 
@@ -31,7 +31,6 @@ from splitbrain.store.run_directory import COVERAGE, RunDirectory, is_under_way
 from splitbrain.store.summary_file import Summary
 from splitbrain.web.search import matcher
 
-S = TypeVar("S")
 FileState = tuple[int, int] | None
 """The time of a file's last change, and its size; None if it is missing."""
 Entry = os.DirEntry[str]
@@ -441,13 +440,13 @@ def _list_fault_kinds(plan: _Plan, path: Path) -> Sequence[str]:
     return [fault.kind.rpartition(":")[2] for fault in faults]
 
 
-def _read_json(file: Path, kind: type[S]) -> S:
+def _read_json[S](file: Path, kind: type[S]) -> S:
     """Read an untrusted file of the store; return an empty object if it is invalid."""
     try:
         if file.is_symlink() or file.stat().st_size > FILE_LIMIT_BYTES:
             return kind()
         return msgspec.json.decode(file.read_bytes(), type=kind)
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except OSError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return kind()
 
 

@@ -18,7 +18,6 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from starlette.applications import Starlette
@@ -40,8 +39,6 @@ from splitbrain.util.signals import end_with_parent, interrupts_blocked
 from splitbrain.web.listing import Listing, named
 from splitbrain.web.pages import comparison_page, run_page, store_page
 from splitbrain.web.summary_page import campaign_page
-
-T = TypeVar("T")
 
 HOST = "127.0.0.1"
 NAMES = ["127.0.0.1", "localhost"]

@@ -17,7 +17,7 @@ import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.core.client import (
     ABSENT_ERROR_PREFIX,
@@ -37,8 +37,6 @@ from splitbrain.plugins.tracebacks import call_error_text
 if TYPE_CHECKING:
     from splitbrain.plugins.event_loop import EventLoop
 
-C = TypeVar("C")
-T = TypeVar("T")
 
 _SHORTEST_S = 0.001
 _LOOP_IS_MISSING = ("no current event loop", "no running event loop")
@@ -66,7 +64,7 @@ class _NodeAddress:
         return "" if client is None else client.addresses[client.node]
 
 
-class ConnectedClient(ABC, Generic[C]):
+class ConnectedClient[C](ABC):
     """Performs operations over a persistent connection; subclasses define one method per operation.
 
         class Client(ConnectedClient[Database]):
@@ -122,7 +120,7 @@ class ConnectedClient(ABC, Generic[C]):
         close = getattr(connection, "aclose", None) or getattr(connection, "close", None)
         return close() if close else None
 
-    def limit(self, connection: C, timeout_s: float) -> Coroutine[Any, Any, None] | None:
+    def limit(self, connection: C, timeout_s: float) -> Coroutine[Any, Any, None] | None:  # noqa: B027
         """Set the time limit of the next operation, if the connection has such a setting."""
 
     @classmethod
@@ -254,7 +252,7 @@ class ConnectedClient(ABC, Generic[C]):
         """Return the reply of an operation, which subclasses may have to wait for."""
         return result
 
-    def _await_if_needed(self, result: T | Awaitable[T]) -> T:
+    def _await_if_needed[T](self, result: T | Awaitable[T]) -> T:
         """Return what a method returned; a coroutine gets the rest of the operation's time."""
         if not isinstance(result, Awaitable):
             return result
@@ -313,10 +311,9 @@ def _has_async_operation(client_class: type) -> bool:
     )
 
 
-K = TypeVar("K", bound=ConnectedClient[Any])
-
-
-def client_for(vocabulary: Vocabulary, classes: Sequence[type[K]], name: str) -> type[K]:
+def client_for[K: ConnectedClient[Any]](
+    vocabulary: Vocabulary, classes: Sequence[type[K]], name: str
+) -> type[K]:
     """Return the first class that has a method for each operation of a workload.
 
     name: the system's name in messages.

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from splitbrain.core.client import Fail, Info, Ok, Reply
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import ConnectedClient, Meaning
 
-C = TypeVar("C")
 
-
-class DatabaseClient(ConnectedClient[C]):
+class DatabaseClient[C](ConnectedClient[C]):
     """Talks to one node, and records whether an operation sent a request that may change data.
 
     An operation that fails before its first such request certainly did not happen. Operations set
@@ -52,7 +50,7 @@ class DatabaseClient(ConnectedClient[C]):
         return not self.has_changed
 
 
-class SessionLocks(DatabaseClient[C]):
+class SessionLocks[C](DatabaseClient[C]):
     """A client of locks that are released when the connection of their holder ends.
 
     Therefore a failed release still takes effect later.

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Awaitable, Coroutine
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 
-C = TypeVar("C")
-T = TypeVar("T")
 
-
-class EventLoopClient(DatabaseClient[C], Generic[C]):
+class EventLoopClient[C](DatabaseClient[C]):
     """A client whose operations await requests that may change data through `change`."""
 
     _awaits_in_connect = True
@@ -31,11 +28,11 @@ class EventLoopClient(DatabaseClient[C], Generic[C]):
     async def disconnect(self, connection: C) -> None:
         await self.disconnected(connection)
 
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of a coroutine. Raises: TimeoutError when the time is up."""
         return cast("T", self._await_if_needed(cast("Any", work)))
 
-    async def change(self, work: Awaitable[T]) -> T:
+    async def change[T](self, work: Awaitable[T]) -> T:
         """Await a request that may change data, even if no response arrives."""
         self.has_changed = True
         return await work

@@ -9,12 +9,10 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from splitbrain.core.host import Topology
 from splitbrain.util.polling import report_obstacle
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 # How long the other nodes may still take once one answer suffices.
@@ -30,7 +28,7 @@ def node_at(addresses: Mapping[str, str], host: str) -> str | None:
     return next((node for node, address in addresses.items() if address == host), None)
 
 
-def ask_every_node(
+def ask_every_node[T](
     topology: Topology,
     ask: Callable[[str], T],
     *,

@@ -51,7 +51,7 @@ def assertions_in(data: bytes) -> Iterator[Assertion]:
             place = record.get("location") or {}
             where = _text(f"{place['file']}:{place.get('begin_line')}" if place.get("file") else "")
             is_readable = kind in _KINDS and record.get("condition") in (True, False, None)
-        except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        except ValueError, KeyError, TypeError, AttributeError, RecursionError:
             is_readable = False
 
         if not is_readable:

@@ -35,7 +35,7 @@ def parse_lines(lines: Sequence[bytes]) -> Sequence[Json]:
     if all(line[:1] == b"{" and line[-1:] == b"}" for line in lines):
         try:
             values: list[Json] = _decoder.decode_lines(b"\n".join(lines))
-        except (ValueError, RecursionError):  # includes the errors of msgspec and of Unicode
+        except ValueError, RecursionError:  # includes the errors of msgspec and of Unicode
             values = []
         if len(values) == len(lines):
             return values

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from copy import copy
 from functools import partial
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 import msgspec
 
@@ -28,7 +28,6 @@ from splitbrain.system_under_test.reference.node.errors import NodeError, Unknow
 from splitbrain.system_under_test.reference.node_client import NodeClient
 from splitbrain.system_under_test.reference.simulated_service import SimulatedService
 
-N = TypeVar("N")
 """The options of a node."""
 
 PORT = 7000
@@ -51,7 +50,7 @@ class SystemOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Options of single nodes that differ, such as {"n1": {"heartbeat_ms": 20}}."""
 
 
-class ReferenceSystem(SimulatedService, System, Generic[N]):
+class ReferenceSystem[N](SimulatedService, System):
     """A system whose nodes run the node program, and read their options from its configuration.
 
     own: the options that only the controller uses, an instance of `system_options`.
@@ -232,7 +231,7 @@ def require_nodes(names: Iterable[str], topology: Topology) -> None:
         raise UsageError(f"there is no node {unknown[0]!r}; there are {', '.join(topology.nodes)}")
 
 
-class ReplicatedSystem(ReferenceSystem[N]):
+class ReplicatedSystem[N](ReferenceSystem[N]):
     """A system of replicas that follow a leader; the `status` of its nodes has role and term."""
 
     def primaries(self, topology: Topology) -> tuple[str, ...]:

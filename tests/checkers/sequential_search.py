@@ -6,20 +6,17 @@ As slow as it comes, and shares no code with what it tests.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
-from typing import TypeVar
 
 from splitbrain.core.operation import Operation, Outcome
 
-S = TypeVar("S", bound=Hashable)
-
-Step = Callable[[S, Operation], S | None]
+type Step[S] = Callable[[S, Operation], S | None]
 """Returns the state after an operation, None if the operation cannot have returned its result.
 
 The result of an operation with an unknown outcome must not be used.
 """
 
 
-def has_order(operations: Sequence[Operation], state: S, step: Step[S]) -> bool:
+def has_order[S: Hashable](operations: Sequence[Operation], state: S, step: Step[S]) -> bool:
     """Return whether some order of the operations of one key explains them.
 
     Failed and refused operations have no effect; unknown ones may have taken effect or not.

@@ -141,7 +141,7 @@ def test_pause_reaches_detached_descendants(fleeing, wait_until):
         assert state(fleeing, "n1", pid) == b"T"
     assert work_done(fleeing) == done
     fleeing.daemons.heal("p")
-    wait_until(lambda: all(map(int.__gt__, work_done(fleeing), done)), "both go on")
+    wait_until(lambda: all(map(int.__gt__, work_done(fleeing), done, strict=False)), "both go on")
 
 
 def test_kill_and_stop_reach_detached_descendants(fleeing):

@@ -21,7 +21,7 @@ def changed(data: bytes, random: Random) -> bytes:
     place = random.choice(places)
     try:
         value = json.loads(lines[place])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return data
     holders = list(_holders(value))
     if holders:

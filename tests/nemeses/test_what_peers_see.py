@@ -118,7 +118,7 @@ def finish(call, *arguments):
     for _ in tries(DEADLINE_S, 0.02):
         try:
             return call(*arguments)
-        except (StillInjectingError, NotReadyYetError):
+        except StillInjectingError, NotReadyYetError:
             pass
     raise AssertionError(f"{call.__name__} does not finish")
 

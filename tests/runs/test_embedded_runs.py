@@ -377,7 +377,7 @@ def host_pids(controller: int) -> set[int]:
         try:
             inside = Path(f"/proc/{pid}/ns/pid").readlink() != own
             first = Path(f"/proc/{pid}/status").read_text().split("NSpid:")[1].split()[1] == "1"
-        except (OSError, IndexError):
+        except OSError, IndexError:
             continue
         if inside and first:
             found.add(pid)

@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 # `StoreRun` names these by text. Importing them makes their files part of the cases' definition.
 import recovery.exempt_stores
@@ -33,7 +33,7 @@ from splitbrain import catalog
 from splitbrain.gate.task_lists import correct
 from splitbrain.hunt.supported_workloads import is_simulated
 
-Generator: TypeAlias = Callable[[int], object]
+type Generator = Callable[[int], object]
 
 # Hypothesis would draw constants from our sources, so that any edit could change the cases.
 providers.is_local_module_file = lambda _path: False  # type: ignore[attr-defined,assignment]

@@ -44,7 +44,7 @@ class StoredOutcomes:
         for text in data.splitlines():
             try:
                 line = msgspec.json.decode(text, type=_Line)
-            except (msgspec.MsgspecError, UnicodeDecodeError):
+            except msgspec.MsgspecError, UnicodeDecodeError:
                 continue
             self._recorded[line.key][line.seed] = line.outcome
         for task in tasks:

@@ -10,14 +10,14 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias, cast
+from typing import Any, Literal, cast
 
 import msgspec
 
 from splitbrain.core.evidence import Trace
 from splitbrain.core.value import Value
 
-Status: TypeAlias = Literal["alive", "suspected", "dead", "left"]
+type Status = Literal["alive", "suspected", "dead", "left"]
 
 
 class Record(msgspec.Struct, tag_field="event", kw_only=True, frozen=True):

@@ -16,7 +16,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import FaultLife, fault_lives
@@ -25,7 +25,7 @@ from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value
 
-Spans: TypeAlias = Sequence[tuple[int, int]]
+type Spans = Sequence[tuple[int, int]]
 """Pairs (start, end) in nanoseconds of one clock. The end is excluded."""
 
 
@@ -142,10 +142,10 @@ AFTERMATH_NS = 2_000_000_000
 """How long a fault counts as trouble after its healing, while nodes start and reconnect."""
 
 
-_Link: TypeAlias = tuple[str, str]
+type _Link = tuple[str, str]
 """Two nodes, in alphabetical order."""
 
-_Subject: TypeAlias = str | _Link
+type _Subject = str | _Link
 """A node or a link."""
 
 

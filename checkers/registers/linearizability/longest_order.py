@@ -48,7 +48,7 @@ def replay_order(
     state_before, *states_after = (
         _shorten_state(format_state(state)) for state in states[omitted_count:]
     )
-    steps = tuple(map(OrderStep, applied[omitted_count:], states_after))
+    steps = tuple(map(OrderStep, applied[omitted_count:], states_after, strict=False))
     return LegalOrder(earlier=omitted_count, state=state_before, steps=steps, blocked=blocked)
 
 

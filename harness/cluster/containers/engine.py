@@ -23,7 +23,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from types import MappingProxyType
-from typing import TypeVar
 from urllib.parse import urlencode
 
 import msgspec
@@ -40,7 +39,6 @@ _STDOUT_STREAM = 1
 _STDERR_STREAM = 2
 _SYMLINK_LIMIT = 8
 _LABEL = "com.docker.compose."
-T = TypeVar("T")
 
 
 class EngineError(HarnessError):
@@ -394,7 +392,7 @@ class Engine:
         version = self._exchange("GET", "/_ping", None, b"", _LIMIT_S)[0].getheader("API-Version")
         return f"/v{version}" if version else ""
 
-    def _get(self, path: str, kind: type[T], **query: str) -> T:
+    def _get[T](self, path: str, kind: type[T], **query: str) -> T:
         return _decode_answer(self._send("GET", path, query=query), kind)
 
     def _send(
@@ -487,11 +485,11 @@ def frames(data: bytes) -> Iterator[tuple[int, bytes]]:
 def _reason(data: bytes) -> str:
     try:
         return " ".join(str(json.loads(data)["message"]).split())
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return " ".join(data.decode(errors="replace").split())
 
 
-def _decode_answer(data: bytes, kind: type[T]) -> T:
+def _decode_answer[T](data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except msgspec.DecodeError as error:

@@ -153,7 +153,7 @@ def sweep() -> Iterator[str]:
         with _locked():
             try:
                 record = msgspec.json.decode((path / "run.json").read_bytes(), type=_Record)
-            except (OSError, msgspec.DecodeError):
+            except OSError, msgspec.DecodeError:
                 shutil.rmtree(path, ignore_errors=True)
                 continue
         if record.holds_lock:

@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
-Services: TypeAlias = Mapping[str, Mapping[str, Any]]
+type Services = Mapping[str, Mapping[str, Any]]
 
 _JOB = re.compile(r"(\b|db)(init|setup|migrat|seeder|create)|\b(flyway|liquibase|job)\b")
 _TOOL = re.compile(

@@ -133,7 +133,7 @@ def works() -> bool:
             timeout=_MAP_LIMIT_S,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return done.returncode == 0
 

@@ -25,7 +25,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal, Self, TypeAlias
+from typing import Any, Literal, Self
 
 from splitbrain.cluster.agent.tool import start_detached
 from splitbrain.cluster.clock_libraries import emulator_clock
@@ -33,7 +33,7 @@ from splitbrain.cluster.programs import try_tool
 from splitbrain.cluster.replay.message import write_message
 from splitbrain.core.errors import SetupError
 
-State: TypeAlias = Literal["running", "stopped", "ended"]
+type State = Literal["running", "stopped", "ended"]
 QEMU = "qemu-system-x86_64"
 
 _CLOCK_SHIFT = 2
@@ -245,7 +245,7 @@ def is_running(folder: Path) -> bool:
         monitor.settimeout(1)
         try:
             monitor.connect(str(folder / _MONITOR))
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             return False
         except OSError:  # such as a timeout, which does not show that QEMU has ended
             return True

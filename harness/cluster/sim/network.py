@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias, cast
+from typing import cast
 
 from msgspec.structs import asdict
 
@@ -44,7 +44,7 @@ _UNIT_32 = 1 / (1 << 32)
 Take = Callable[[ReceivedBytes], bool]
 """Takes an arriving message; returns whether the node was alive to take it."""
 
-_Arrival: TypeAlias = "tuple[_Link, str, str, bytes, int | None]"
+type _Arrival = tuple[_Link, str, str, bytes, int | None]
 """The arguments of `SimNetwork._arrive`."""
 
 

@@ -164,7 +164,7 @@ class HostTrust:
                 timeout=_COMMAND_LIMIT_S,
                 check=True,
             )
-        except (OSError, ValueError, subprocess.SubprocessError):
+        except OSError, ValueError, subprocess.SubprocessError:
             return ""
         return completed.stdout.decode(errors="replace")
 
@@ -185,7 +185,7 @@ def _load_certificate(host_key: paramiko.PKey) -> serialization.SSHCertificate |
         if not isinstance(certificate, serialization.SSHCertificate):
             return None
         certificate.verify_cert_signature()
-    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, InvalidSignature, UnsupportedAlgorithm:
         return None
     return certificate
 

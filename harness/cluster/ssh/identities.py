@@ -38,7 +38,7 @@ def fetch_agent_keys(path: str) -> list[paramiko.PKey]:
         return []
     try:
         keys = _Agent(path).get_keys()
-    except (OSError, paramiko.SSHException):
+    except OSError, paramiko.SSHException:
         return []
 
     for key in keys:
@@ -74,7 +74,7 @@ def _extract_public_key(certificate: PublicBlob) -> bytes:
     kind = certificate.key_type.removesuffix(_CERTIFICATE_SUFFIX)
     try:
         return paramiko.PKey.from_type_string(kind, certificate.key_blob).asbytes()
-    except (paramiko.SSHException, UnknownKeyType):
+    except paramiko.SSHException, UnknownKeyType:
         return certificate.key_blob
 
 

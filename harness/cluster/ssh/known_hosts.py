@@ -183,6 +183,6 @@ def _is_usable(key: str) -> bool:
     kind, blob = key.split()
     try:
         paramiko.PKey.from_type_string(kind, base64.b64decode(blob, validate=True))
-    except (paramiko.SSHException, UnknownKeyType, ValueError):
+    except paramiko.SSHException, UnknownKeyType, ValueError:
         return False
     return True

@@ -18,7 +18,6 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -50,7 +49,6 @@ from splitbrain.cluster.ssh.proxy import ProxySocket
 from splitbrain.cluster.ssh.transport import SharedTransport
 from splitbrain.core.errors import UsageError
 
-H = TypeVar("H", bound=SshHost)
 _KEY_CLASSES: tuple[type[paramiko.PKey], ...] = (
     paramiko.Ed25519Key,
     paramiko.ECDSAKey,
@@ -212,7 +210,7 @@ class SshConnections:
         self._lock = threading.Lock()
         self._jumps: dict[Login, JumpHost] = {}
 
-    def host(
+    def host[H: SshHost](
         self,
         login: Login,
         *,
@@ -347,7 +345,7 @@ def read_key(path: Path, passphrase: str | None) -> paramiko.PKey:
             return key_class.from_private_key(io.StringIO(text), passphrase)
         except paramiko.PasswordRequiredException as error:
             raise _make_encrypted_key_error(path) from error
-        except (paramiko.SSHException, ValueError, IndexError):
+        except paramiko.SSHException, ValueError, IndexError:
             continue
 
     qualifier = " with this passphrase" if passphrase is not None else ""

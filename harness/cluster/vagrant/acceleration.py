@@ -72,7 +72,7 @@ def find_acceleration(cache_file: Path, image: Path | None) -> Acceleration:
         cached = json.loads(cache_file.read_text(encoding="utf-8"))
         if cached["seal"] == cache_key:
             return Acceleration(driver=cached["driver"], why=cached["why"])
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         pass
 
     acceleration = _try_kvm(image)

@@ -119,7 +119,7 @@ class Project:
             return None
         try:
             return on_nodes(names, self._fetch_addresses)
-        except (RemoteError, UsageError):  # a machine was halted, or created anew
+        except RemoteError, UsageError:  # a machine was halted, or created anew
             return None
 
     def power(self, names: Sequence[str]) -> Machines | None:

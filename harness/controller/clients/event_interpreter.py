@@ -488,7 +488,7 @@ class EventInterpreter(ABC):
         step: Invocation | Pending | None
         try:
             step, next_generator = answer
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             next_generator = None
         if not hasattr(next_generator, "step"):
             raise _make_return_error(generator.step, answer, "a step and the next generator")

@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -25,9 +25,6 @@ from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 
 PARALLEL_READS = 16
 SHOWN_LINE_BYTES = 200
-T = TypeVar("T")
-F = TypeVar("F", bound=Hashable)
-"""What identifies a file. In a run, that is its node and its path."""
 
 
 class Watch(Protocol):
@@ -44,8 +41,11 @@ class Watch(Protocol):
 
 
 @dataclass(slots=True)
-class FileWatch(Generic[F]):
-    """Counts matching lines in files of nodes: records of traces, or lines of logs."""
+class FileWatch[F: Hashable]:
+    """Counts matching lines in files of nodes: records of traces, or lines of logs.
+
+    `F` is what identifies a file. In a run, that is its node and its path.
+    """
 
     condition: Condition
     files: Sequence[F]
@@ -127,7 +127,7 @@ class FileWatch(Generic[F]):
         self.offsets[file] = self.offsets.get(file, 0) + len(data)
         return data
 
-    def _map_files(self, act: Callable[[F], T]) -> list[T]:
+    def _map_files[T](self, act: Callable[[F], T]) -> list[T]:
         if self.parallel_reads == 1 or len(self.files) == 1:
             return [act(file) for file in self.files]
         with ThreadPoolExecutor(min(self.parallel_reads, len(self.files)), "condition") as pool:
@@ -258,6 +258,6 @@ def _parse_log_line(line: bytes) -> Mapping[str, Value]:
 def _parse_trace_record(line: bytes) -> Mapping[str, Value] | None:
     try:
         value = msgspec.json.decode(line)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     return value if isinstance(value, dict) else None

@@ -29,7 +29,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from splitbrain.controller.faults.failover_wait import FailoverWait
 from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
@@ -37,10 +37,9 @@ from splitbrain.core.fault import Fault
 from splitbrain.core.journal import FaultState
 from splitbrain.service.watch import ServiceWatch
 
-T = TypeVar("T")
-Waiting: TypeAlias = Generator[None, None, T]
+type Waiting[T] = Generator[None, None, T]
 """A wait, to be used with `yield from`. It yields until it is over, and then returns a `T`."""
-Condition: TypeAlias = Callable[[], bool]
+type Condition = Callable[[], bool]
 
 ASK_EVERY_S = 0.25
 """The interval for checking conditions that query the nodes. They are too expensive to check on

@@ -52,7 +52,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import TypeAlias
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.controller.experiment import MissingData
@@ -95,7 +94,7 @@ STILL_CHANGING = "the final reads or the replicas were still changing"
 _AS_BEFORE = "operations to succeed as often as before the faults"
 _ALL_OPERATIONS = "all operations to work again"
 
-_Round: TypeAlias = Callable[[], None]
+type _Round = Callable[[], None]
 
 
 @dataclass(kw_only=True)

@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.final.brake import Brake
@@ -35,7 +34,7 @@ from splitbrain.service.model import Service
 from splitbrain.service.probes import Probe, list_kinds_to_retry
 from splitbrain.service.record import FinalRecord
 
-Stretch: TypeAlias = Callable[[], AbstractContextManager[None]]
+type Stretch = Callable[[], AbstractContextManager[None]]
 """Returns the context in which the final phase lets some operations be sent."""
 
 

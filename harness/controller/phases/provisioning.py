@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from splitbrain.controller.hosts import RunHosts, Specs
 from splitbrain.controller.phases.fault_selection import FaultSelection
@@ -28,7 +27,6 @@ from splitbrain.core.system import needed_packages
 
 STEP_GRACE_S = 3.0
 """How long to wait for a slow step, such as the installation, once the run is told to stop."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +125,7 @@ class Provisioning:
             if implemented(nemesis.prepare):
                 nemesis.prepare(testbed)
 
-    def _run_step(self, step: Callable[[], T], *, grace_s: float | None = None) -> T:
+    def _run_step[T](self, step: Callable[[], T], *, grace_s: float | None = None) -> T:
         """Run a slow step, and interrupt it if the run is stopped and the cluster supports that.
 
         grace_s: how long to wait for an interrupted step before leaving it running in the

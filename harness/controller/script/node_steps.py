@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from splitbrain.controller.background import in_background
 from splitbrain.controller.clients.completion import one_line
@@ -31,8 +30,6 @@ from splitbrain.core.script import (
 )
 from splitbrain.plugins.role_systems import reports_settling
 from splitbrain.plugins.tracebacks import error_text
-
-T = TypeVar("T")
 
 POLL_S = 0.05
 """The pause between two questions to the nodes."""
@@ -167,19 +164,19 @@ class NodeSteps:
     def _ask_unsettled(self, probe: Probe) -> str | None:
         try:
             return probe(self.experiment.cluster.topology.without(self.stopped))
-        except (PluginError, GaveUpError):
+        except PluginError, GaveUpError:
             raise
         except Exception as error:  # noqa: BLE001 - the system's own code, during a fault
             return one_line(error_text(error))
 
-    def _call(self, ask: Callable[[], T]) -> Waiting[T]:
+    def _call[T](self, ask: Callable[[], T]) -> Waiting[T]:
         """Call something slow without blocking the scheduler, which must go on healing."""
         if self.experiment.cluster.cluster_kind.is_simulated:
             return ask()
         return (yield from await_thread(ask))
 
 
-def await_thread(act: Callable[[], T]) -> Waiting[T]:
+def await_thread[T](act: Callable[[], T]) -> Waiting[T]:
     """Call a function in a thread, and let the scheduler go on until it has returned."""
     future = in_background(act, "step of a test")
     while not future.done():

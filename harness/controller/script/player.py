@@ -361,7 +361,7 @@ class ScriptPlayer:
             self._checkpoints.note_step(call.step)
             with self._idle_faults.following(call):
                 answer = yield from self._take(call.step, call.line)
-        except (StoreError, InterruptedRunError):
+        except StoreError, InterruptedRunError:
             raise
         except LeftBehindError:
             answer = Answer(

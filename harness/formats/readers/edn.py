@@ -120,7 +120,7 @@ def parse_one_map_line(text: str) -> dict[str, Value] | None:
         return None
     try:
         return _strip_colons(read_edn(form))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -129,7 +129,7 @@ def parse_map(form: str, path: Path, line: int) -> dict[str, Value]:
     form = _OPERATION_TAG.sub("", form, count=1)
     try:
         value = read_edn(form)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return _parse_field_by_field(form, path, line)
     if not isinstance(value, dict):
         raise_malformed(f"an event is a map, not {quoted(form)}", path, line)

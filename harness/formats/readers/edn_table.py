@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from splitbrain.core.value import Value
 from splitbrain.formats.edn_value import TUPLE, to_plain_name
@@ -57,9 +56,6 @@ _TYPE_BY_SPELLING = {f":{name}": name for name in EVENT_TYPE_CODES} | {
     f'"{name}"': name for name in EVENT_TYPE_CODES
 }
 _NEMESIS_SPELLINGS = (f":{NEMESIS}", f'"{NEMESIS}"')
-
-
-T = TypeVar("T")
 
 
 class IrregularError(Exception):
@@ -111,7 +107,7 @@ def edn_table(path: Path, reader_state: ReaderState | None = None) -> EventTable
             if not reader.read_similar(block):
                 reader.read(number, block.decode())
         reader.finish()
-    except (IrregularError, ValueError, KeyError, OverflowError):
+    except IrregularError, ValueError, KeyError, OverflowError:
         return None
     return reader.table
 
@@ -297,7 +293,7 @@ def _make_default_columns(
     return {name: [True if name in _TRUE_BY_DEFAULT else None] * count for name in names}
 
 
-def _convert_distinct(texts: Sequence[str], convert: Callable[[str], T]) -> Iterable[T]:
+def _convert_distinct[T](texts: Sequence[str], convert: Callable[[str], T]) -> Iterable[T]:
     """Convert strings that mostly repeat, each distinct one once."""
     converted = {text: convert(text) for text in set(texts)}
     return map(converted.__getitem__, texts)

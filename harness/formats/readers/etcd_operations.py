@@ -141,7 +141,7 @@ class _Reader:
                 self.answers.append(_with_keys(answer, request, response, operation.parts))
             if request["Type"] == "leaseRevoke":
                 self._revocations.append((request["LeaseRevoke"]["LeaseID"], operation))
-        except (KeyError, TypeError, AttributeError, IndexError, ValueError, OverflowError):
+        except KeyError, TypeError, AttributeError, IndexError, ValueError, OverflowError:
             raise_malformed("not an operation of etcd's robustness tests", self.path, line)
         return operation
 

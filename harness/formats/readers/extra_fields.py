@@ -80,7 +80,7 @@ class ExtraFields:
                 return b"".join(line + b"\n" for line in lines)
             if _has_duplicate_fields(part, records):
                 return None
-        except (msgspec.MsgspecError, ValueError, RecursionError):
+        except msgspec.MsgspecError, ValueError, RecursionError:
             return None
 
         if _may_be_too_deep(part):

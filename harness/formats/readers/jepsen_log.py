@@ -148,7 +148,7 @@ def _split_columns(text: str, path: Path, line: int) -> list[str]:
     require_shallow(rest, path, line)
     try:
         end = find_first_value_end(rest)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         end = len(rest)  # the parser of the value will report the error
     return [*names, rest[:end], rest[end:]] if rest[end:].strip() else [*names, rest]
 

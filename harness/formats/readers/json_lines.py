@@ -172,7 +172,7 @@ def _add_ordinary(table: EventTable, block: bytes) -> bool:
         block.decode()  # only to raise ValueError for invalid UTF-8
         block = block.strip(b"\r\n")
         records = _decode_block(block)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return False
 
     # Look for each sequence's first byte before the whole sequence. That search is many times as

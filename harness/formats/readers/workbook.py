@@ -60,7 +60,7 @@ def _rows(path: Path, reader_state: ReaderState) -> Rows:
                 reader_state.remarks.add(f"only the sheet {first} is read, not {', '.join(others)}")
             for line, row in enumerate(sheets[0].values if sheets else (), start=1):
                 yield line, [to_integer_if_whole(cell) for cell in row]
-    except (HarnessError, MemoryError):
+    except HarnessError, MemoryError:
         raise
     except Exception as error:  # noqa: BLE001 - openpyxl passes on whatever its parsers raise
         raise_malformed(f"the Excel workbook cannot be read: {quoted(str(error), 120)}", path)

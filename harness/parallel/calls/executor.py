@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING, Any, Protocol, TypeVarTuple
 
 from splitbrain.core.errors import UsageError
 from splitbrain.parallel.calls.job import Executor, Job, execute_call
@@ -19,14 +19,12 @@ from splitbrain.util.machine_load import sample
 if TYPE_CHECKING:
     from splitbrain.parallel.calls.dask_executor import DaskExecutor
 
-T = TypeVar("T")
-R_co = TypeVar("R_co", covariant=True)
 Given = TypeVarTuple("Given")
 
 POLL_S = 0.2
 
 
-class Workers(Protocol[R_co]):
+class Workers[R](Protocol):
     """What `keep_busy` needs; `Executor` explains the members."""
 
     @property
@@ -35,7 +33,7 @@ class Workers(Protocol[R_co]):
     @property
     def under_way(self) -> int: ...
 
-    def done(self, timeout_s: float | None) -> Sequence[R_co]: ...
+    def done(self, timeout_s: float | None) -> Sequence[R]: ...
 
     def dismiss(self) -> None: ...
 
@@ -107,7 +105,7 @@ def needing_dask() -> Iterator[None]:
         raise UsageError(message, advice="install splitbrain[dask]") from error
 
 
-def run_calls(
+def run_calls[*Given, T](
     executor: Executor,
     act: Callable[[*Given], T],
     inputs: Iterable[tuple[*Given]],
@@ -125,13 +123,13 @@ def run_calls(
     return keep_busy(executor, lambda given: executor.submit(act, *given), inputs, pressed, say)
 
 
-def keep_busy(
-    workers: Workers[R_co],
+def keep_busy[R, T](
+    workers: Workers[R],
     start: Callable[[T], object],
     inputs: Iterable[T],
     pressed: Sequence[int],
     say: Callable[[str], None],
-) -> Iterator[Sequence[R_co]]:
+) -> Iterator[Sequence[R]]:
     """Start each input when the workers have room, and yield what is done, like `run_calls`."""
     remaining = iter(inputs)
     has_announced_stop = False

@@ -7,13 +7,10 @@ import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.plugins.tracebacks import error_text
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class WorkerDiedError(HarnessError):
@@ -25,7 +22,7 @@ class ExecutorLostError(HarnessError):
 
 
 @dataclass(slots=True, eq=False)
-class Job(Generic[T]):
+class Job[T]:
     """A submitted call."""
 
     given: tuple[Any, ...]
@@ -78,7 +75,7 @@ class Executor(ABC):
         """Whether another call should be submitted now."""
         return self.under_way < self.width * self.ahead
 
-    def submit(self, act: Callable[P, T], *given: P.args, **named: P.kwargs) -> Job[T]:
+    def submit[**P, T](self, act: Callable[P, T], *given: P.args, **named: P.kwargs) -> Job[T]:
         """Submit a call: an importable function and its positional arguments."""
         assert not named, "arguments identify a call, and must be positional"
         job: Job[T] = Job(given, pack_call(act, given))

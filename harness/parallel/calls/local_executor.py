@@ -136,7 +136,7 @@ class LocalExecutor(Executor):
         worker, job = self._busy.pop(pipe)
         try:
             job.outcome = pipe.recv_bytes()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._handle_death(worker, job)
         else:
             self._deaths.pop(job, None)

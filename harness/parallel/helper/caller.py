@@ -16,7 +16,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.parallel.helper import messages
@@ -26,8 +25,6 @@ from splitbrain.util.linux import describe_inherited_state
 from splitbrain.util.own_folder import is_own
 from splitbrain.util.signals import collected_interrupts
 
-T = TypeVar("T")
-
 _HEALING_S = 60
 """How long the child may take to end after Ctrl-C. The third one kills it."""
 _DYING_S = 60
@@ -36,7 +33,7 @@ _READ_AT_START = ("PYTHON", "LD_", "LANG", "LC_", "COVERAGE_")
 """How the names of environment variables begin that take effect only when an interpreter starts."""
 
 
-def call_in_child(function: Callable[[], T], preloads: Sequence[str] = ()) -> T:
+def call_in_child[T](function: Callable[[], T], preloads: Sequence[str] = ()) -> T:
     """Call a function in a new process with a private network, and return its result.
 
     If this process is interrupted or dies, the child stops as after Ctrl-C, and still answers.

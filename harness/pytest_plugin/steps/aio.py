@@ -16,7 +16,7 @@ import inspect
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.controller.background import in_background
 from splitbrain.core.errors import UsageError
@@ -29,7 +29,6 @@ from splitbrain.pytest_plugin.steps.thread_errors import CALLING_TASK
 
 __tracebackhide__ = True
 
-T = TypeVar("T")
 
 _TAKE_NO_STEP = frozenset({"attempt", "client", "host", "others", "peer_address", "record"})
 """The methods that return at once, and so need no `await`."""
@@ -181,11 +180,11 @@ def _mirror(value: object, connection: Connection) -> object:
     return Async(value, connection) if has_steps and not is_over else value
 
 
-async def _call_in_thread(call: Callable[[], T]) -> T:
+async def _call_in_thread[T](call: Callable[[], T]) -> T:
     """Use a new thread, since in a pool a few waits could keep all other steps from beginning."""
     # A step that has begun cannot be taken back. So cancelling ends only the wait for it.
     return await asyncio.shield(asyncio.wrap_future(in_background(call, "step of a test")))
 
 
-async def _await(awaitable: Awaitable[T]) -> T:
+async def _await[T](awaitable: Awaitable[T]) -> T:
     return await awaitable

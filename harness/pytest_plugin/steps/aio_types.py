@@ -21,11 +21,8 @@ if TYPE_CHECKING:
         Any,
         Concatenate,
         Literal,
-        ParamSpec,
         Protocol,
         Self,
-        TypeAlias,
-        TypeVar,
         Unpack,
         overload,
     )
@@ -42,26 +39,25 @@ if TYPE_CHECKING:
     from splitbrain.pytest_plugin.steps.hosts import Command, LiveHost, RunningCommand
     from splitbrain.pytest_plugin.steps.messages import MessageFault
 
-    P = ParamSpec("P")
-    R = TypeVar("R")
-    R_co = TypeVar("R_co", covariant=True)
-    _Method: TypeAlias = Callable[Concatenate[Any, P], R]
-    _Step: TypeAlias = Coroutine[Any, Any, R]
+    type _Method[**P, R] = Callable[Concatenate[Any, P], R]
+    type _Step[R] = Coroutine[Any, Any, R]
 
-    class _Entering(Coroutine[Any, Any, R_co]):
+    class _Entering[R](Coroutine[Any, Any, R]):
         """A step that is either awaited, or begins a block of `async with`."""
 
-        async def __aenter__(self) -> R_co: ...
+        async def __aenter__(self) -> R: ...
         async def __aexit__(self, *error: object) -> None: ...
 
-    class _Bound(Protocol[P, R_co]):
-        def __call__(self, *arguments: P.args, **keywords: P.kwargs) -> R_co: ...
+    class _Bound[**P, R](Protocol):
+        def __call__(self, *arguments: P.args, **keywords: P.kwargs) -> R: ...
 
-    def _at_once(method: _Method[P, R]) -> _Bound[P, R]: ...
-    def _at_once_as(method: _Method[P, object], result: type[R]) -> _Bound[P, R]: ...
-    def _awaited(method: _Method[P, R]) -> _Bound[P, _Step[R]]: ...
-    def _awaited_as(method: _Method[P, object], result: type[R]) -> _Bound[P, _Step[R]]: ...
-    def _entering(method: _Method[P, object], result: type[R]) -> _Bound[P, _Entering[R]]: ...
+    def _at_once[**P, R](method: _Method[P, R]) -> _Bound[P, R]: ...
+    def _at_once_as[**P, R](method: _Method[P, object], result: type[R]) -> _Bound[P, R]: ...
+    def _awaited[**P, R](method: _Method[P, R]) -> _Bound[P, _Step[R]]: ...
+    def _awaited_as[**P, R](method: _Method[P, object], result: type[R]) -> _Bound[P, _Step[R]]: ...
+    def _entering[**P, R](
+        method: _Method[P, object], result: type[R]
+    ) -> _Bound[P, _Entering[R]]: ...
 
     class _Block:
         async def __aenter__(self) -> Self: ...
@@ -312,7 +308,7 @@ if TYPE_CHECKING:
         ) -> _Entering[AsyncRunningCommand]: ...
 
         @overload
-        def wait_until(
+        def wait_until[R](
             self,
             condition: Callable[[], Awaitable[R | None]],
             *,
@@ -320,7 +316,7 @@ if TYPE_CHECKING:
             timeout_s: float | None = None,
         ) -> _Step[R]: ...
         @overload
-        def wait_until(
+        def wait_until[R](
             self,
             condition: Callable[[], R | None],
             *,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -18,9 +18,6 @@ from splitbrain.pytest_plugin.steps.outcomes import Ending, LiveCompletion
 from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
 
 __tracebackhide__ = True
-
-R = TypeVar("R")
-"""What an operation returns: a `Completion`, or in the background a `PendingOperation`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
@@ -57,8 +54,11 @@ class PendingOperation(Handle, TakesSteps):
         return LiveCompletion(ending)
 
 
-class _Operations(TakesSteps, ABC, Generic[R]):
-    """The methods that a client has both in the foreground and in the background."""
+class _Operations[R](TakesSteps, ABC):
+    """The methods that a client has both in the foreground and in the background.
+
+    `R` is what an operation returns: a `Completion`, or in the background a `PendingOperation`.
+    """
 
     def __init__(
         self, connection: Connection, node: str, session: int, *, stays: bool = False

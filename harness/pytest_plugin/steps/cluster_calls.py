@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar, Unpack
+from typing import TYPE_CHECKING, Unpack
 
 import msgspec
 
@@ -50,8 +50,6 @@ if TYPE_CHECKING:
     from splitbrain.sweep.witness import Witness
 
 __tracebackhide__ = True
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -348,7 +346,7 @@ class ClusterCalls(OperatingCalls):
         """Begin to look for new log lines with a text. Cause them, and then call `wait`."""
         return self._watch(WatchLog(next(self._connection.ids), text, node, count))
 
-    def wait_until(
+    def wait_until[T](
         self,
         condition: Callable[[], T | None],
         *,

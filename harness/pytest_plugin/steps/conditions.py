@@ -11,7 +11,7 @@ from __future__ import annotations
 import inspect
 import reprlib
 from collections.abc import Callable, Coroutine
-from typing import TypeVar, cast
+from typing import cast
 
 from splitbrain.core.errors import UsageError, WaitTimeoutError
 from splitbrain.core.scenario import Sleep
@@ -26,7 +26,6 @@ from splitbrain.pytest_plugin.steps.outcomes import (
 
 __tracebackhide__ = True
 
-T = TypeVar("T")
 
 RETRY_S = 0.1
 """The pause between two calls of a condition."""
@@ -42,7 +41,7 @@ def require_function(condition: object) -> None:
         raise UsageError(message, advice="write wait_until(lambda: ...)")
 
 
-def await_condition(
+def await_condition[T](
     connection: Connection,
     condition: Callable[[], T | None],
     ignoring: Errors,
@@ -91,7 +90,7 @@ def await_condition(
     raise WaitTimeoutError(message) from last_error
 
 
-def _try(
+def _try[T](
     connection: Connection, condition: Callable[[], T | None]
 ) -> tuple[T | None, bool, list[bool]]:
     """Call a condition once. Return its value, whether that is true, and which answers it had."""
@@ -101,7 +100,7 @@ def _try(
         value = condition()
         _check_value(connection, value)
         return value, bool(value), answers
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         if all(answers):
             raise
         return None, False, answers  # as for `7 in read.result`

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from splitbrain.core.errors import UsageError
 
 __tracebackhide__ = True
 
-Errors: TypeAlias = type[Exception] | tuple[type[Exception], ...]
+type Errors = type[Exception] | tuple[type[Exception], ...]
 """One class of exceptions or several, as after `except`."""
 
 

@@ -160,7 +160,7 @@ class Relay:
             try:
                 with asking_run(self._folder, request) as run:
                     ports = msgspec.json.decode(read_to_end(run), type=Ports)
-            except (OSError, msgspec.DecodeError):  # the run is over, so nothing is known
+            except OSError, msgspec.DecodeError:  # the run is over, so nothing is known
                 ports = Ports(open=wanted)
 
             for port in ports.refusing:

@@ -116,7 +116,7 @@ class _SweepHooks:
         return True
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """Note the test's runners, since pytest forgets its fixtures after the teardown."""
         __tracebackhide__ = True
         if _RUNNERS in item.stash:

@@ -118,7 +118,7 @@ class ServedTest:
         return True
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_call(self) -> Generator[None, None, None]:
+    def pytest_runtest_call(self) -> Generator[None]:
         self._witness.begin_call()
         try:
             return (yield)

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from math import inf
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -43,7 +43,7 @@ COLUMN_WIDTH = 21
 operations are shown."""
 
 _EMPTY_CLOCKS = (None, VectorClock({}))
-_Version: TypeAlias = tuple[str, int, int]
+type _Version = tuple[str, int, int]
 """The two parts of a dot, and a timestamp."""
 _AT_END: Final = None
 """Given instead of a time to mean the end of the run."""

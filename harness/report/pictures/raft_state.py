@@ -99,7 +99,7 @@ class RaftState:
                 self.is_leader = True
             case "append":
                 self._drop_from(record.first)
-                added = map(Entry, record.terms, record.hashes)
+                added = map(Entry, record.terms, record.hashes, strict=False)
                 self.entries.update(enumerate(added, record.first))
             case "apply":
                 self.applied = record.last

@@ -145,7 +145,7 @@ def connect_to_holders(run: Path | None = None) -> Iterator[tuple[Connection, He
                     caller.connect(path.name)
                 connection = Connection(caller.detach())
                 held = msgspec.msgpack.decode(connection.recv_bytes(), type=Held)
-            except (OSError, EOFError):  # the holder has ended, or was killed
+            except OSError, EOFError:  # the holder has ended, or was killed
                 path.unlink(missing_ok=True)
                 continue
         yield connection, held

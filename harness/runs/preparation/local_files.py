@@ -167,7 +167,7 @@ def require_programs(system: System, cluster: Cluster) -> None:
     """
     try:
         collect_daemon_specs(system, cluster)
-    except (ContractError, UsageError):
+    except ContractError, UsageError:
         raise
     except ERRORS_AND_EXITS:
         logger.debug("no daemons before there are hosts", exc_info=True)

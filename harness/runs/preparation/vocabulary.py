@@ -135,7 +135,7 @@ def _use_system_operations(workload: Workload, system: System, cluster: Cluster)
     vocabulary = Vocabulary.of(*sorted(system.functions or ()))
     try:
         _require_client(system, cluster, vocabulary)
-    except (ContractError, PluginError):
+    except ContractError, PluginError:
         raise
     except UsageError as error:
         raise UsageError(str(error), advice=advice) from error

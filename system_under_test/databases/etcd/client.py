@@ -352,14 +352,18 @@ class Banks(EtcdClient):
             gateway, [f"account/{name}" for name in OPENING_BALANCES]
         )
         balances = dict(
-            zip(OPENING_BALANCES, map(_balance, OPENING_BALANCES, entries), strict=True)
+            zip(
+                OPENING_BALANCES,
+                map(_balance, OPENING_BALANCES, entries, strict=True),
+                strict=True,
+            )
         )
         return Ok(cast("Value", balances), version=read_revision)
 
     def transfer(self, gateway: Gateway, _: Value, argument: Value) -> Reply:
         *names, amount = transfer_of(argument)
         entries, read_revision = self._read_together(gateway, [f"account/{name}" for name in names])
-        from_balance, to_balance = map(_balance, names, entries)
+        from_balance, to_balance = map(_balance, names, entries, strict=True)
         if from_balance < amount:
             return Ok(applied=False, version=read_revision)
         payer, payee = (entry.key for entry in entries)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.host import Topology
@@ -36,7 +36,6 @@ printf %s "$2" >"$1/joined" && rm -rf "$3"/* && rm -f "$1/removed" && touch "$1/
 """A script that restarts a node without data. The marker file `added-$4` makes a second call for
 the same member id do nothing. $1 is the configuration directory, $2 the list of members, $3 the
 data directory, and $4 the member id."""
-T = TypeVar("T")
 Member = Mapping[str, Any]
 
 
@@ -114,7 +113,7 @@ def _peer(topology: Topology, node: str) -> str:
     return f"http://{topology.addresses[node]}:{PEER_PORT}"
 
 
-def _ask_any(topology: Topology, nodes: Any, ask: Callable[[Gateway], T]) -> T:  # noqa: ANN401
+def _ask_any[T](topology: Topology, nodes: Any, ask: Callable[[Gateway], T]) -> T:  # noqa: ANN401
     """Ask the first reachable node. Raises: one of FAILURES when none answers."""
     failure: Exception = OSError("no node can be reached")
     for node in nodes:

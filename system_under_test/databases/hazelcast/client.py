@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import logging
 from threading import Thread
-from typing import TypeVar, cast
+from typing import cast
 
 from hazelcast.client import HazelcastClient
 from hazelcast.config import ReconnectMode
@@ -27,7 +27,6 @@ from splitbrain import ConnectedClient, Fail, Info, Ok, Reply, Value
 from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.client.names import name_of
 
-T = TypeVar("T")
 PORT = 5701
 
 # Silence the library's log. Its errors also reach the operations, as exceptions.
@@ -73,7 +72,7 @@ class MemberClient(ConnectedClient[HazelcastClient]):
         """Return whether no change was requested yet, so that a failure means no effect."""
         return not self.has_changed
 
-    def change(self, request: Future[T]) -> T:
+    def change[T](self, request: Future[T]) -> T:
         """Wait for the answer to a request that may change data.
 
         `has_changed` is set first, since the request may take effect even if no answer arrives.
@@ -153,7 +152,7 @@ class Locks(MemberClient):
         """Wait until a lock is released; the reply says whether this client held it."""
         try:
             self.change(request)
-        except (IllegalMonitorStateError, LockOwnershipLostError):
+        except IllegalMonitorStateError, LockOwnershipLostError:
             return Ok(applied=False)
         return Ok()
 

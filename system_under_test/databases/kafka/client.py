@@ -21,7 +21,7 @@ import time
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple, TypeVar
+from typing import Any, ClassVar, NamedTuple
 
 import confluent_kafka
 from confluent_kafka import (
@@ -65,14 +65,12 @@ _DISABLED_LOGGER = logging.getLogger(f"{__name__}.librdkafka")
 """Even at log level 0 a producer prints its fatal errors, which the history has anyway."""
 _DISABLED_LOGGER.disabled = True
 
-C = TypeVar("C")
-
 
 class NoTopicError(Exception):
     """A broker's metadata say that a topic which is to be read does not exist."""
 
 
-class KafkaClient(DatabaseClient[C]):
+class KafkaClient[C](DatabaseClient[C]):
     """What the clients of all data types have in common.
 
     addresses: of the nodes.

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 import psycopg
 from psycopg import errors
@@ -39,7 +39,6 @@ _LIBPQ_MIN_TIMEOUT_S = 2
 _CANCEL_S = 1.0
 _SEND_RETRIES = 3
 _MESSAGES_PER_POLL = 100
-RV = TypeVar("RV")
 
 # Silence psycopg, which logs a warning whenever a broken connection prevents a rollback.
 logging.getLogger("psycopg").addHandler(logging.NullHandler())
@@ -55,7 +54,7 @@ class Connection(psycopg.Connection[tuple[Any, ...]]):
     deadline_s: float | None = None
     cancels: bool = False
 
-    def wait(self, gen: PQGen[RV], interval: float = 0.1, timeout: float | None = None) -> RV:
+    def wait[RV](self, gen: PQGen[RV], interval: float = 0.1, timeout: float | None = None) -> RV:
         """Wait for an answer, at most until the deadline."""
         if self.deadline_s is not None:
             left_s = max(0.001, self.deadline_s - time.monotonic())

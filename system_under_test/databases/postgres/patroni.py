@@ -226,7 +226,7 @@ def _primary(topology: Topology, nodes: Sequence[str], timeout_s: float = 10.0) 
         try:
             if _is_primary(topology, node, timeout_s / len(nodes)):
                 return node
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             continue
     raise NoPrimaryError(f"none of {', '.join(nodes)} reports to be the primary")
 

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from splitbrain.core.client import Reply
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 
-C = TypeVar("C")
 
-
-class CounterClient(DatabaseClient[C]):
+class CounterClient[C](DatabaseClient[C]):
     """Counters that can add any number."""
 
     def increment(self, connection: C, key: Value, by: Value) -> Reply:

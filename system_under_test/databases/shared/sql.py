@@ -18,7 +18,7 @@ import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, ClassVar, Literal, TypeVar, cast
+from typing import Any, ClassVar, Literal, cast
 
 from splitbrain.core.client import Ok, Reply
 from splitbrain.core.errors import UsageError
@@ -29,12 +29,11 @@ from splitbrain.system_under_test.client.json_text import json_text
 from splitbrain.system_under_test.databases.shared.data_types import CounterClient, transfer_of
 from splitbrain.system_under_test.databases.shared.long_values import shortened_text
 
-C = TypeVar("C")
 Rows = Sequence[Any]
 Lists = Literal["value", "rows"]
 
 
-class SqlClient(DatabaseClient[C]):
+class SqlClient[C](DatabaseClient[C]):
     """Runs statements, each in a transaction of its own unless it is within `transaction`."""
 
     on_conflict: ClassVar[str]
@@ -79,7 +78,7 @@ class SqlClient(DatabaseClient[C]):
         return f"{insert} {self.on_conflict} {column} = {updated}"
 
 
-class Registers(SqlClient[C]):
+class Registers[C](SqlClient[C]):
     """Registers, each a row."""
 
     def read(self, connection: C, key: Value, _: Value) -> Reply:
@@ -108,7 +107,7 @@ class Registers(SqlClient[C]):
         return Ok()
 
 
-class Sets(SqlClient[C]):
+class Sets[C](SqlClient[C]):
     """Sets, whose elements are rows."""
 
     def add(self, connection: C, key: Value, element: Value) -> Reply:
@@ -120,7 +119,7 @@ class Sets(SqlClient[C]):
         return Ok([json.loads(text) for (text,) in rows])
 
 
-class Counters(SqlClient[C], CounterClient[C]):
+class Counters[C](SqlClient[C], CounterClient[C]):
     """Counters, each a row."""
 
     def read(self, connection: C, key: Value, _: Value) -> Reply:
@@ -132,7 +131,7 @@ class Counters(SqlClient[C], CounterClient[C]):
         return Ok()
 
 
-class Banks(SqlClient[C]):
+class Banks[C](SqlClient[C]):
     """Bank accounts; a transfer reads two balances and writes new ones, as applications do."""
 
     takes_keys = False
@@ -155,7 +154,7 @@ class Banks(SqlClient[C]):
         return Ok()
 
 
-class Transactions(SqlClient[C]):
+class Transactions[C](SqlClient[C]):
     """Transactions of micro-operations on rows that hold a list or a single value.
 
     With `lists = "rows"` each item of a list is a row, and a read scans their range. No row ever
@@ -212,7 +211,7 @@ def require_ordered(lists: Lists, isolation: str) -> Lists:
     return lists
 
 
-def sql_clients(base: type[SqlClient[C]]) -> Sequence[type[SqlClient[C]]]:
+def sql_clients[C](base: type[SqlClient[C]]) -> Sequence[type[SqlClient[C]]]:
     """Return a class for each data type, based on the client of one database."""
     kinds: tuple[type[Any], ...] = (Registers, Sets, Counters, Banks, Transactions)
     return [type(kind.__name__, (kind, base), {"__doc__": kind.__doc__}) for kind in kinds]

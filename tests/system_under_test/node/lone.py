@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from splitbrain.system_under_test.reference.node.effects import (
     Effect,
@@ -32,7 +32,6 @@ from splitbrain.system_under_test.reference.node.raft.storage import Stored
 
 MS = 1_000_000
 ELECTION_NS = (300 * MS, 600 * MS)
-M = TypeVar("M", bound=Message)
 
 
 def entries(*terms: int) -> tuple[Entry, ...]:
@@ -136,7 +135,7 @@ def append(
     )
 
 
-def sent(effects: list[Effect], kind: type[M], to: str | None = None) -> list[M]:
+def sent[M: Message](effects: list[Effect], kind: type[M], to: str | None = None) -> list[M]:
     """Return the messages of a kind among effects."""
     return [
         e.message

@@ -88,6 +88,6 @@ def test_a_broken_rule_is_found_by_random_runs(
     for seed in range(SEEDS):
         try:
             survive(seed, 3 + seed % 3, 5.0, check_quorum=False, pre_vote=bool(seed % 2))
-        except (AssertionError, IndexError):
+        except AssertionError, IndexError:
             return
     pytest.fail(f"{mutant.__name__} was not noticed in {SEEDS} runs")

@@ -132,7 +132,7 @@ def test_vector_clocks_compare_as_maps_in_which_absent_is_zero(one, other) -> No
     full = [[clock.get(actor, 0) for actor in "abc"] for clock in (one, other)]
     assert is_covered(one, other) == all(x <= y for x, y in zip(*full, strict=True))
     both = merge_clocks(one, other)
-    assert [both.get(actor, 0) for actor in "abc"] == list(map(max, *full))
+    assert [both.get(actor, 0) for actor in "abc"] == list(map(max, *full, strict=False))
 
 
 DOTS = st.frozensets(st.tuples(st.sampled_from("abc"), st.integers(1, 4)))
