@@ -3,8 +3,6 @@
 All hunts have the same processor time and begin with the same seed. Systems are set up before.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import tempfile

@@ -10,8 +10,6 @@ exponent b of time ~ size**b between the smallest and the largest size.
 Rows are defined in `checker_rows/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -6,8 +6,6 @@ Each database is run once with its default workload. A nemesis without effect me
 before the daemons start, and again under load.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from collections.abc import Sequence

@@ -5,8 +5,6 @@
 It fails if a run has no verdict: if it is unknown, is refused, or fails itself.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

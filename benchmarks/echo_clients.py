@@ -1,7 +1,5 @@
 """Client processes that need no system: a loopback socket echoes, or operations succeed at once."""
 
-from __future__ import annotations
-
 import socket
 import sys
 import time

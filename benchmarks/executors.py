@@ -9,8 +9,6 @@ only meaningful on an idle machine. With `--many` the cluster then executes that
 and the memory of all processes is printed at intervals.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -1,7 +1,5 @@
 """Writes valid histories to files, the same ones each time."""
 
-from __future__ import annotations
-
 import csv
 import random
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Each program is the `splitbrain` of an installation, by default this one. They h
 other, since a hunt uses all processors. Only runs with a verdict count, valid or invalid.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shlex

@@ -11,8 +11,6 @@ run. It leaves out the counting of descriptors on the nodes, and the daemons tha
 The command fails for a cost above 3 %, for more than one warning, or if a run lacks a fault.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -8,8 +8,6 @@ processes complete every operation at once: it shows the limit of the process th
 journals all operations.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

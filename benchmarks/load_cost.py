@@ -7,8 +7,6 @@ more than they differ. Each has its own process and embedded host. Only the load
 start and the checkers, which would hide the difference.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

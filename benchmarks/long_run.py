@@ -12,8 +12,6 @@ runs in its own process. "allocated" is the peak of its anonymous memory, sample
 but the memory is the same: what is kept of the log of Raft is shared by all nodes.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

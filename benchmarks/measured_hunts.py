@@ -1,7 +1,5 @@
 """Runs the hunts of blind/ and libraries/, and prints their results as a table."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shlex

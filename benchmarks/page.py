@@ -5,8 +5,6 @@ python benchmarks/page.py [OPERATIONS]
 A frame draws all charts once. Prints the best of several rounds, for windows of different lengths.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

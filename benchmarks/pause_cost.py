@@ -7,8 +7,6 @@ one in which threads pause everywhere, on all nodes. The load is the one with wh
 for races on one key. The exit status is 1 if the pauses cost more than a fifth of the operations.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

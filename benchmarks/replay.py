@@ -3,8 +3,6 @@
 Runs each seed twice, in two programs side by side, and compares the hashes of the runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

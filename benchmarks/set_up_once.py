@@ -7,8 +7,6 @@ and `install`, without the time that the system's own daemons take to get ready.
 1 if a later test needs more than a third of the first one's.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -9,8 +9,6 @@ operations, and numbers for nodes, time and seed. `seconds` is processor time, w
 `is_finished` says whether the method ended within the limit.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

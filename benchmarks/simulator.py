@@ -8,8 +8,6 @@ second of processor time, without the verdict. `runs_a_minute` counts complete r
 two cores, in wall-clock time.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

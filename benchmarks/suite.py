@@ -8,8 +8,6 @@ cores: most figures are wall-clock time. "One more test" is the median of all te
 For tests on hosts, a second table shows where that time goes.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

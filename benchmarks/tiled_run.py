@@ -4,8 +4,6 @@ Each repetition, a tile, has its own keys, processes, faults and boots, and cont
 indexes, terms and dots of the one before it. A valid run stays valid.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache

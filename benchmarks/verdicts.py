@@ -9,8 +9,6 @@ paired and numbered, within limits of time and memory. Files as other programs w
 the ratio of their time to that of the same history in plain JSON lines.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Compare hunts with one worker and with several on the correct store of `make blind`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

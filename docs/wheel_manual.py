@@ -5,8 +5,6 @@ The copy has the layout of the repository, so that these links still work. An ed
 no copy, since the command reads the pages of the checkout.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

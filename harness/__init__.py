@@ -3,8 +3,6 @@
 The public names are loaded on first use, so that ``import splitbrain`` stays cheap.
 """
 
-from __future__ import annotations
-
 import importlib
 from typing import TYPE_CHECKING
 
@@ -44,7 +42,7 @@ _PUBLIC = {
         "splitbrain.system_under_test.client.http_connection": "HTTPConnection",
         "splitbrain.system_under_test.client.program": "Program",
         "splitbrain.core.nemesis": "Nemesis Proof",
-        "splitbrain.core.plugin": "override",
+        "typing": "override",
         "splitbrain.core.host": "Host Topology",
         "splitbrain.core.effects": "Effect",
         "splitbrain.core.fault_history": "FaultLife FaultWindow fault_lives",
@@ -167,6 +165,8 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    from typing import override
+
     from splitbrain.checkers.every_run.stats import Stats
     from splitbrain.checkers.registers.linearizable import Linearizable
     from splitbrain.core.client import AsyncClient, Client, ClientFactory, Fail, Info, Ok, Reply
@@ -213,7 +213,6 @@ if TYPE_CHECKING:
     from splitbrain.core.nemesis import Nemesis, Proof
     from splitbrain.core.objectives import Objectives
     from splitbrain.core.operation import Function, Operation, Outcome, Vocabulary
-    from splitbrain.core.plugin import override
     from splitbrain.core.randomness import Keyed
     from splitbrain.core.replica import Replica
     from splitbrain.core.roles import Role

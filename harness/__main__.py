@@ -5,8 +5,6 @@ program also enters a private network first, since imported modules may start th
 need the machine's network return to it with `leave_program_network`.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import NoReturn
 

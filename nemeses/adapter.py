@@ -5,8 +5,6 @@ stands in for that object. It calls the two hooks below while it does so. The us
 inherits from `Nemesis` (`_inherits`), or is a *plain* class that merely has the right methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

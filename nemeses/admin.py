@@ -5,8 +5,6 @@ repeated after this pause for as long as the fault lasts. A command that a node 
 again: the fault is active once a node has carried one out.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Mapping, Sequence

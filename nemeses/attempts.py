@@ -1,7 +1,5 @@
 """Steps of a nemesis that may take long, and therefore run in a thread."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ has random numbers and faults of its own. The start of the fault says what is ra
 the history, the logs or the traces (docs/reference/schedules.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

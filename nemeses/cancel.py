@@ -4,8 +4,6 @@ That tests the code with which a system ends work for a client that has gone. On
 `params["every"]` requests to the target gets a timeout that is shorter than requests take.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

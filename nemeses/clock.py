@@ -11,8 +11,6 @@
 the fault is rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal, get_args
 

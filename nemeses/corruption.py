@@ -7,8 +7,6 @@ start on it, or lose what no other replica has. So the group "all" does not incl
 request it by name. A hunt draws it for a system that declares `survives_corruption`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal, get_args
 

@@ -16,8 +16,6 @@ Faults that are known before the run are tried on a `Deployment` of their own. T
 keeps another one for the steps of a test, and for what really happens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Protocol
 

@@ -22,8 +22,6 @@ followed by `close`, `truncate` or `fallocate`. The simulator fails the write to
 sync.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal

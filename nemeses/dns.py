@@ -7,8 +7,6 @@
 - "wrong-address": every name resolves to the IPv4 address `address`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Mapping
 from typing import Annotated, Literal, get_args

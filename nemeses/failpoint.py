@@ -8,8 +8,6 @@ Random faults delay the program at a failpoint, or kill it there. They never use
 only the program's authors know which errors it should survive.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import http.client

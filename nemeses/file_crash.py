@@ -11,8 +11,6 @@ While the call is blocked, the daemon's other threads go on, and may send replie
 waited for it. An asynchronous write is blocked when it is submitted. `FileTrap` has the parameters.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

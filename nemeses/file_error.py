@@ -5,8 +5,6 @@ no effect; a failed sync leaves its data unsynced, unlike with the fault `fsync`
 exit over the error, and healing then starts it again, as after any disk fault.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import structs

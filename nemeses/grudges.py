@@ -5,8 +5,6 @@ in both directions, as TCP needs both. Functions keep the order of `nodes`; for 
 shuffle them first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from splitbrain.core.errors import HarnessError

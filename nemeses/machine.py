@@ -9,8 +9,6 @@ stays active for its duration from then on, while the system recovers. With `sta
 of a power cut stay silent and without daemons until it is healed.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

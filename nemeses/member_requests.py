@@ -9,8 +9,6 @@ On real nodes, a thread sleeps between the steps. The simulator has no threads, 
 *virtual*. Only there is `testbed.later(delay_s, function)` set, which schedules the next step.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

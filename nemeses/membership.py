@@ -23,8 +23,6 @@ requests its removal, and raises. A later one finds n3 gone, and returns the pro
 requests that n3 be added, until it is a member again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Literal

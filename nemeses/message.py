@@ -5,8 +5,6 @@ describes both. The fault waits for its message on the nodes that it would kill,
 servers. If the name leaves these open with "any", the fault's target chooses them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

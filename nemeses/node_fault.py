@@ -14,8 +14,6 @@ In the plug-in interface, the `DrawContext` parameter of `draw` is also named `s
 stays for compatibility; everywhere else it is `context`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 

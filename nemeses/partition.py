@@ -37,8 +37,6 @@ A partition goes through three stages:
 3. `inject` passes the grudge to the cluster's network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, get_args
 

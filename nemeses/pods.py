@@ -3,8 +3,6 @@
 A fault is active once the pod's processes have ended, and healed once the new pod is ready.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

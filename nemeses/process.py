@@ -14,8 +14,6 @@ and new ones time out. If it is "if-supported", hosts that cannot do that get a 
 faults use that, since they are drawn before the hosts can be asked.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Sequence

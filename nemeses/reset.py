@@ -5,8 +5,6 @@ That tests what a client, a driver or another node does when it sends the reques
 or "clients".
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 import msgspec

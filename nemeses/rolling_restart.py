@@ -11,8 +11,6 @@ The restart is a generator that yields whenever it must wait, because the simula
 threads. `testbed.later` schedules a call in the simulator, and is None on real nodes.
 """
 
-from __future__ import annotations
-
 import contextvars
 import threading
 import time

@@ -5,8 +5,6 @@ daemon, the fault is like `kill` or `pause`. If it ends only the first process, 
 until healing, which kills them and starts the daemon anew.
 """
 
-from __future__ import annotations
-
 from contextvars import copy_context
 from functools import partial
 from typing import Annotated, Any, Literal

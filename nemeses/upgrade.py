@@ -14,8 +14,6 @@ may be for one role only. A `Move` is the pair of a node's old and new build. `d
 the build of each node, and the moves that the system forbids.
 """
 
-from __future__ import annotations
-
 import contextvars
 import time
 from collections.abc import Collection, Mapping, Sequence

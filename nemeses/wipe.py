@@ -5,8 +5,6 @@ this fault runs alone: it waits until no other is active and the system has sett
 down until the others have failed over, and is active only once the system has settled again.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from functools import partial

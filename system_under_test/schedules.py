@@ -1,7 +1,5 @@
 """Short forms for the schedules of planted bugs and known findings."""
 
-from __future__ import annotations
-
 from splitbrain.core.fault import At, Fault, Schedule, Start
 from splitbrain.core.value import Value
 

@@ -1,7 +1,5 @@
 """Shared by all tests: Hypothesis profiles, the browser, skipped tests, and leftover hosts."""
 
-from __future__ import annotations
-
 import fcntl
 import gc
 import os

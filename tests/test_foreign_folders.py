@@ -1,7 +1,5 @@
 """A run takes nothing from a folder whose name another user has taken."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import closing

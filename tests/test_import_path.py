@@ -1,7 +1,5 @@
 """Entries of `sys.path` that Python ignores do not stop the programs that a run starts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`pytest --cluster` is splitbrain's, except in a project that has an option of that name."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The fixture `splitbrain`, in the simulator: what a suite asks for is what is run."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A guard warns in the row of its test, and fails that test under strictness."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

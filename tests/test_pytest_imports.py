@@ -1,7 +1,5 @@
 """A test in the simulator imports only what it uses, and what it imports is not compiled again."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A pytest session ends with its warnings, a table of its tests, and an index of their runs."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

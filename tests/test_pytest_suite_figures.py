@@ -1,7 +1,5 @@
 """The totals of a suite agree with its rows, and repeats count only seeds that differed."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """What a recorder writes is a history that `splitbrain check` judges as it was."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -4,8 +4,6 @@ The built-in contract `layers` cannot say this, because some packages lie in two
 made of plug-ins, but the base class in `nemeses.node_fault` belongs to the engine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from grimp import ImportGraph

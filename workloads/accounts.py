@@ -4,8 +4,6 @@ A bank is a small group of accounts. All clients use the same bank for a while, 
 the next. Money never leaves its bank.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -17,8 +17,6 @@ include those of a built-in parent, such as `Register.main`. In contrast, `list_
 has only what the user's own code defines.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Transfers between the accounts of a bank; a read of all accounts must return the same total."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Shopping carts: clients add and remove items concurrently, and carts are merged."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

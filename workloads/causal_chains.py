@@ -1,7 +1,5 @@
 """Causal chains across keys: each worker writes the next key after reading one, at any node."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import msgspec

@@ -19,8 +19,6 @@ A run calls the workload in this order. `precheck` and `before_up` come before t
 that, `setup`, `operations` and `final` supply the commands before, during and after the faults.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

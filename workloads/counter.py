@@ -1,7 +1,5 @@
 """The counter workload: several workers share a counter for a while, then move to a new one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Registers whose values are deleted: a deleted value must not come back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

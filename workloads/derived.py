@@ -5,8 +5,6 @@ its way to the system, and restores the name in events, so that the original wor
 nothing. The phases of a workload are its methods `setup`, `main` and `final`.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

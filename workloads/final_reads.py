@@ -13,8 +13,6 @@ With `until_empty`, the same generator empties the queues of the system under te
 each dequeue until it finds nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

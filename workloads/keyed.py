@@ -24,8 +24,6 @@ history. `make_final_checker` may add one that looks for lost or diverged data i
 The class `Keyed` has nothing to do with the keys of the data: it is a source of seeded randomness.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from bisect import bisect_right

@@ -4,8 +4,6 @@ The operation `lease` creates an item, and either revokes its lease or lets it e
 `leased` lists the items that still exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -5,8 +5,6 @@ keys are divided into numbered sets. A transaction stays within one set, and the
 to set, which keeps the lists short.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from functools import lru_cache

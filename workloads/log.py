@@ -1,7 +1,5 @@
 """A workload that sends to and polls logs, as in Kafka, NATS JetStream or Redis streams."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -7,8 +7,6 @@ With groups of three, the transaction [["w", 4, 1]] writes 1 to key 4. That key 
 [["r", 5, None], ["r", 3, None], ["r", 4, None]] reads. The reply has the values in place of None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Literal
 

@@ -8,8 +8,6 @@ In each class, `operations` returns the load and `final` the reads after healing
 `judges` returns the main checkers, by default the one that `checker` names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar, Literal
 

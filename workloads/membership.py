@@ -3,8 +3,6 @@
 A view is one node's list of the cluster's members. At most one node is away at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -3,8 +3,6 @@
 Nothing decrements them, so a client that sees 4 after 5 was seen has found an anomaly.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

@@ -1,7 +1,5 @@
 """Locks: a client holds a lock for a while, during which no other client may acquire it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -4,8 +4,6 @@ It sends nothing, so the system needs no client. The test's assertions, the logs
 decide. Operations that the test records itself are judged by the checkers that it names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 

@@ -5,8 +5,6 @@ client sends a number to the first actor, each actor asks the next, and the last
 that number. Any other number shows that the system has mixed up the answers to two requests.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.generator import Generator, Invocation

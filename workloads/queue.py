@@ -1,7 +1,5 @@
 """Queues: some workers enqueue, others dequeue, and at the end every queue is drained."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.core.generator import Generator, Invocation

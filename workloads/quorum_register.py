@@ -3,8 +3,6 @@
 Each key has N replicas. A read waits for R of them, and a write for W.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from splitbrain.core.generator import Generator

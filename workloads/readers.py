@@ -8,8 +8,6 @@ made, and usually aim it at the key that changed last.
 A patient client is a writer whose timeout is long enough to outlast a fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

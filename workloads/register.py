@@ -1,7 +1,5 @@
 """The register workload: reads, writes and compare-and-set on independent keys."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -5,8 +5,6 @@ returns steps that a healthy system is sure to apply. `number` and `number + 1` 
 never been written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.core.generator import Invocation

@@ -5,8 +5,6 @@ follow reads. A key such as "causal/2.0" names its level, its set of keys, and i
 Each write stores its own serial number, so a read shows which write it saw.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 import msgspec

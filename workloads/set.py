@@ -1,7 +1,5 @@
 """Sets whose elements are added one at a time and read as a whole."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -8,8 +8,6 @@ own. If the system does not check the owner, that release frees the new holder's
 attempt to acquire it then succeeds too early, which reveals the bug.
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

@@ -6,8 +6,6 @@ workload also gets a checker of the *final state*, which the nodes return after 
 Checkers are named as `module:Name` and imported on demand, because importing them is slow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from typing import Any

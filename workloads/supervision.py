@@ -5,8 +5,6 @@ operation `fail` makes the worker fail, with a directive that tells the supervis
 Meanwhile clients increment and read the counter.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import accumulate
 

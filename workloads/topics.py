@@ -4,8 +4,6 @@ Topics have two levels, as in t/1/2. A filter is an exact topic, a regular expre
 wildcard as in MQTT: + matches one level, and # all the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal
 

@@ -3,8 +3,6 @@
 This workload uses only the public interface, so you can copy it as the start of your own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -24,8 +24,6 @@ The last argument of `rng.integer(n, label)` and `rng.choice(values, label)` is 
 different labels give independent draws. So `rng.integer(3, 6)` is 0, 1 or 2, and the 6 is no bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -12,8 +12,6 @@ how to validate a member of a user's subclass:
 - `synonyms`: names that users may give the method by mistake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Annotated

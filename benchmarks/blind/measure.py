@@ -1,7 +1,5 @@
 """Hunt each mistake of the stores, and print which ones were found."""
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,7 +1,5 @@
 """Sets, counters, banks, unique identifiers, long forks and monotonic numbers."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from checker_rows.micro_operations import transactions

@@ -1,7 +1,5 @@
 """Linearizability of registers with unique values, compared with Porcupine."""
 
-from __future__ import annotations
-
 from checker_rows.registers import register_history
 from checker_rows.row import Case, Row
 from splitbrain.checkers.registers.linearizability.encoding import Encoder

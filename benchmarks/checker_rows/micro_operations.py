@@ -1,7 +1,5 @@
 """Generates histories of transactions that read and write registers."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from checker_rows.registers import Integers, acting_in_order, names, nothing

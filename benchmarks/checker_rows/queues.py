@@ -1,7 +1,5 @@
 """Queues, logs and locks."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from checker_rows.registers import SEED, Integers, acting_in_order, names, nothing

@@ -1,7 +1,5 @@
 """Generates histories of registers as columns."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """Generates histories of a causally consistent store whose replicas lag behind."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from checker_rows.registers import SEED, Integers, acting_in_order, names

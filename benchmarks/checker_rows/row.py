@@ -1,7 +1,5 @@
 """A row of the checkers' benchmark."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Causality, session guarantees, sequential order, regularity and staleness."""
 
-from __future__ import annotations
-
 from checker_rows.registers import register_history
 from checker_rows.replicas import replicated_history
 from checker_rows.row import Case, Row, sizes

@@ -1,7 +1,5 @@
 """Transactions over registers, of the size that AWDIT was measured with."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from checker_rows.micro_operations import transactions

@@ -1,7 +1,5 @@
 """Hunt releases of storage libraries, and print which of their known bugs were found."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Reads bugs.toml, the table of libraries and of their released bugs."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Collection

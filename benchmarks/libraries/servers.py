@@ -1,7 +1,5 @@
 """Build the server for a release of a library, and print its directory for `--home`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Compare the processor time and memory of this installation with those of an older one."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

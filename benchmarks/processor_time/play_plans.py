@@ -5,8 +5,6 @@
 It runs with the Python of each installation that is compared, so it uses only what both have.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

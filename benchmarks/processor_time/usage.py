@@ -5,8 +5,6 @@ live for a millisecond. So `perf` samples the processors, and its records of eac
 samples belong to the command.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

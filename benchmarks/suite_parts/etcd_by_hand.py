@@ -3,8 +3,6 @@
 The servers listen on the loopback device of a private network, and keep their data in memory.
 """
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The conftest.py of each measured session. It notes the time and the memory of every test."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

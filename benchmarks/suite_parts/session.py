@@ -1,7 +1,5 @@
 """Runs one pytest session, and returns what it and each of its tests have cost."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

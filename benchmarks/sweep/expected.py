@@ -1,7 +1,5 @@
 """What the sweep of each subject must find. Any other finding is a false alarm, or a new defect."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Sweep the subjects, compare their findings with the known defects, and print a table."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import statistics

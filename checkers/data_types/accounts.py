@@ -5,8 +5,6 @@ only in the last reads, after the system has settled. There it does not matter w
 with an unknown outcome took effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction

@@ -10,8 +10,6 @@ An item may be any value. A read that returned a list of lists is therefore take
 lists or as several concurrent carts, whichever favours the system.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -19,8 +19,6 @@ deliveries, and only if a single subscription can have delivered both messages.
 its publish and with the subscriptions that *explain* it, that is, that may have delivered it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Echo: every ping is answered with its own payload."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, cast
 

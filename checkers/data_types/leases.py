@@ -4,8 +4,6 @@
 revoked it. `leased` reads the items that exist.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ lease at some moment during the acquire, so it lasts at least its length from th
 operation, unless a fault changes a clock meanwhile.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

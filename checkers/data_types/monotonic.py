@@ -12,8 +12,6 @@ A single key can show a decrease. Several keys can also show a cycle: if one rea
 and another x=0, y=1, then each must precede the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar

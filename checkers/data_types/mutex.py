@@ -15,8 +15,6 @@ A *fencing token* is a number that an acquire returns, with which other services
 earlier holder. A lock with a *lease* expires after a set time, even if its holder has not noticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial

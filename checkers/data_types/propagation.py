@@ -6,8 +6,6 @@ This one checks the final read of every node. An element must be in all of them 
 before the final phase: its add succeeded, or a read returned it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -11,8 +11,6 @@ For example, a, b and c are published one after the other, and a consumer gets a
 runs from the end of a's publish to the start of c's. All of b's publish lies in it, so b is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar

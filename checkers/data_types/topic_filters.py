@@ -8,8 +8,6 @@ A pattern knows only `.`, `|`, groups, character classes, the repetitions `*`, `
 backslash that quotes the next character. Any other character stands for itself.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Unique identifiers: no identifier is generated twice."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -15,8 +15,6 @@ watch that is opened in the final phase, when there are no faults and no compact
 something in time.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

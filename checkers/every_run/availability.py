@@ -4,8 +4,6 @@ Users can declare two kinds of limit. `check_objectives` checks *objectives* suc
 This module adds the fact `availability`: with 0.99, at least 99 % of all operations must succeed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import msgspec

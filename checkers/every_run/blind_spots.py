@@ -5,8 +5,6 @@ one node, or nobody watched whether a partition held. Errors that hint at a bug 
 a failed operation violates no guarantee.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

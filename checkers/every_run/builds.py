@@ -5,8 +5,6 @@ options in which two builds differ must have reached some node, and no node may 
 that the new build replaces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from splitbrain.core.builds import BuildEvidence

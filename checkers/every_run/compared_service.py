@@ -4,8 +4,6 @@ A tick for `recovery` must mean that the comparison was made in full. Where it w
 `not_compared` stands beside the tick, and says why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -13,8 +13,6 @@ For example, "panic: index 7 out of range" with a stack becomes the signature "p
 range, in main.apply < main.run".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ timestamp in the log up to the crash is used. Both come from the node's wall clo
 converted to the controller's monotonic clock, on which faults are recorded.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import islice
 

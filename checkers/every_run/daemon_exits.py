@@ -9,8 +9,6 @@ mark* has no status, and is written when a daemon is restarted automatically. On
 both, in this order.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterator, Sequence

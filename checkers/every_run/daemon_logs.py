@@ -14,8 +14,6 @@ in a further log can be assigned to an exit in only two cases:
 In both cases, a report is not joined if timestamps show that it was written at another time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

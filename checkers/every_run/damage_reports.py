@@ -4,8 +4,6 @@ A system that notices its own damage refuses the request, and a refusal violates
 only the words of the error show the bug. That is a guess, and never more than a warning.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

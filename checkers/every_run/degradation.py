@@ -17,8 +17,6 @@ Thresholds such as `rule["calm_s"]` are defined in `core/rules.py`, and benchmar
 measures the noise behind them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 

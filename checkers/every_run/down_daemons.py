@@ -12,8 +12,6 @@ A daemon that is down is an anomaly, except in these cases:
   attached hosts. The verdict is unknown too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from splitbrain.checkers.every_run.crash_reports import Crash

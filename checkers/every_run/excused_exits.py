@@ -13,8 +13,6 @@ Lines count as near each other if they are fewer than `ABORT_LINES` apart. An *e
 line that splitbrain adds to a log when the daemon exits.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import deque

@@ -17,8 +17,6 @@ crash recurs. For example, these lines become one crash:
 The kept report also gets the signatures of the others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

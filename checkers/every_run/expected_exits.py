@@ -5,8 +5,6 @@ may then write a stack trace. The run encloses that output in two marks. Only th
 hidden, so a crash before or after them still counts.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain.checkers.every_run.daemon_exits import log_lines

@@ -5,8 +5,6 @@ a function never succeeds, or rarely does even at times that no fault disturbs, 
 `FAILING_OPERATION`. If faults may explain the failures, it is the milder `HINDERED_OPERATION`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -25,8 +25,6 @@ Arrays named `rows` or `in_absence` hold rows of the history. The arrays of `Ser
 element for each row.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -21,8 +21,6 @@ the first fault, and on the other keys, at most 1 % timed out. Chance does not e
 Every mask has one element for each operation of the history. Arrays of `Integers` hold its rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

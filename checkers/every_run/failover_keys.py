@@ -23,8 +23,6 @@ Every mask has one element for each operation of the history. `Service.shows_out
 failures that no healthy system gives for long, and a *kind* is an operation's name, such as `read`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 

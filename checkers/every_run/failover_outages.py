@@ -14,8 +14,6 @@ length, and `failover.py` decides whether the system is to blame.
 element for each row. Its `shows_outage` marks the failures that no healthy system gives for long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

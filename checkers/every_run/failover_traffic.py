@@ -14,8 +14,6 @@ For example, the primary n1 is cut off from n2 and n3 at 5 s:
 The arrays of `Service` have one element for each row of the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

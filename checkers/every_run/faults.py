@@ -13,8 +13,6 @@ been in. `life.missed` is true for a fault that never took hold, even if the sta
 recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ another fault slowed the node down, there is only a warning. An unreachable peer
 shutdown that waits for one for ever is a common bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -14,8 +14,6 @@ These excuses are tried in turn:
 The last depends on earlier lines, so the hits must be passed in the order of the log.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -10,8 +10,6 @@ for its own fatal messages. One crash often gives several matches:
 These become a single match, that of the panic, so that the crash is reported once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ counts, addresses and file names. All of these are removed so that two crashes c
 The rules are heuristics: an id that consists only of letters looks like a word, and stays.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

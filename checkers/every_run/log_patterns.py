@@ -8,8 +8,6 @@ own fatal messages. Its *ordinary* patterns match harmless messages, which are i
 another pattern matches them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

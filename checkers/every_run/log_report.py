@@ -5,8 +5,6 @@ begins there. A log spans all restarts of a daemon, so the next exit may have no
 report. Usually a report *led to* that exit only if it is among the last few messages before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ For example, a Python traceback is a crash if the daemon exits right after it, a
 the daemon goes on. A failed assertion is *unsurvivable*: it counts as a crash in either case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 

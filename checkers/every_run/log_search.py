@@ -1,7 +1,5 @@
 """Finds the lines of a log that match a pattern, without holding the whole log in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ lines about the same exit. `former_signature` is the one that an older release g
 accepted findings may still use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from splitbrain.checkers.every_run.crash_times import (

@@ -25,8 +25,6 @@ A log goes through these steps:
 5. `group_repetitions` collects those of each crash, and `Logs.check` builds the verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain.checkers.every_run.crash_reports import Crash

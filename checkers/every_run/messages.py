@@ -1,7 +1,5 @@
 """Messages: how many the nodes sent for each operation of the clients."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -15,8 +15,6 @@ measurement is only a lower bound. A limit that few requests have met could have
 only meets a guard. Each limit also gets an `ObjectiveResult`, for reports.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import replace

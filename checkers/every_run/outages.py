@@ -19,8 +19,6 @@ report has one `no-recovery` for `write`. If none is, it lists their rules inste
 `is_final` for the final reads and retries. `outage.rows` are the indexes of the failures in them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from enum import IntEnum, auto
 

@@ -7,8 +7,6 @@ latest end so far, and a later one if it ends after the next begins. That takes 
 passes over arrays. Long histories are counted in parts, so that the memory does not grow with them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Lists the errors that few operations had: a bug's error hides among thousands of timeouts."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -11,8 +11,6 @@ The module also reports a load that never reads the keys that it writes. It does
 returned data, because a read such as a scan may cover more keys than the one that it names.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import numpy as np

@@ -17,8 +17,6 @@ again, and absent from a verdict that measured nothing.
 returns an unknown verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

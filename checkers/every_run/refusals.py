@@ -8,8 +8,6 @@ Each function takes the failed operations of one outage as `rows` of the history
 that history, and arrays by row with the times and outcomes of all operations.
 """
 
-from __future__ import annotations
-
 import re
 
 from splitbrain.analysis.failures import typical_failures

@@ -4,8 +4,6 @@ The innermost frames of most crashes are the same: the runtime's code that panic
 the stack. So a frame also says whether it is the program's own.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

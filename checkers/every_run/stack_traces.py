@@ -1,7 +1,5 @@
 """Stack traces in logs: where one ends, and whether it is about an error that a fault caused."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ The minimums are called floors: `floor_during` successes while faults are active
 in the final phase.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

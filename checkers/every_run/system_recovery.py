@@ -22,8 +22,6 @@ nodes serve: a copy of the data may be gone for good.
 also removes the anomalies. The arrays of `Service` have one element for each row of the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ fault is healed and the system has settled, or the time limit has passed. Before
 does not know the key may merely be lagging behind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -5,8 +5,6 @@ and tests one. A client that follows a redirect has reached its node, and one th
 `served_by` credits the right one, even behind a load balancer, so neither is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -4,8 +4,6 @@ The texts are verified when they arrive (`values/translation.py`), and are not s
 that returned a corrupt one has the description as its `error`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

@@ -15,8 +15,6 @@ its stop, including restarts. An *ask* is a message that expects an answer by a 
 watched actor has stopped. A *dead letter* is a message that could not be delivered.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ The value of an assertion has its `message` and a `result`, such as "failed", or
 "missed" for a goal. Its key is the node of the daemon that made it, or None if a command made it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf

@@ -10,8 +10,6 @@ a `Reading` is a node's parsed trace. An `Observed` is what one life believed ab
 member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -21,8 +21,6 @@ term 3 and its next `boot` record of term 5, it may have voted or led in the ter
 its *hidden terms*, in which the absence of a record proves nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ the write that it read, and their pasts in turn. CC forbids an operation to be i
 a read to return a value that a write in its past had replaced.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

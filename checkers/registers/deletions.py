@@ -11,8 +11,6 @@ value (DeCandia et al., "Dynamo", SOSP 2007, on anti-entropy; Cassandra calls su
 zombie).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -24,8 +24,6 @@ replicas, and `keeps_writes` if acknowledged writes may be lost. The keys that a
 only cause a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -26,8 +26,6 @@ the versions say which write is newer. Otherwise a write is newer if it follows 
 order (`Past`), which combines the order of each session with the edges from sources to their reads.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import cached_property
 

@@ -19,8 +19,6 @@ operations that it supports in `functions`. If it has no such list, and rejects 
 every state, it probably does not know that operation, so that key is unknown too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Any, ClassVar
 

@@ -6,8 +6,6 @@ reads. A compare-and-set that did not match is left out too, since it may have c
 read. What remains to observe is the value that each successful compare-and-set replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Literal

@@ -5,8 +5,6 @@ There are two kinds. A `Model` describes a register, for which the checker has f
 search. Both have a `step` function from a state and an operation to the next state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable

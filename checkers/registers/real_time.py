@@ -9,8 +9,6 @@ negative for the initial value. To handle all keys in one sort or binary search,
 are packed into one integer (`Spans.pack`).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -6,8 +6,6 @@ An *entry* is the index of an operation in `Accesses`, which holds only the oper
 be ordered. A *row* is the index of an operation in the history.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ holds lists, whose lengths are the differences of its `offsets`. A `CodedColumn`
 makes of any column, holds indexes into a `dictionary` of JSON texts, with -1 for null.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 

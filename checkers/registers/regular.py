@@ -14,8 +14,6 @@ For example, write(1) ends, and then write(2) runs from 10 s to 20 s:
     8 to 9 s      2              a future read
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

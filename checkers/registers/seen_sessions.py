@@ -9,8 +9,6 @@ and its position there. For a read, `accesses.source` has the entry that wrote i
 negative number if none did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

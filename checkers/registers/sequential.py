@@ -10,8 +10,6 @@ confirmed by guessing the order of the writes, and a bounded search decides the 
 follows its source, and the earlier operations of its session (*program order*).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import count

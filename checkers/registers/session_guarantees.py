@@ -27,8 +27,6 @@ wrote its value, or -1 for the initial value. A *version* is the number that the
 operation in its reply, such as a revision. A key is *trusted* if its versions can be used.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.registers.causal_order.bad_patterns import describe_path

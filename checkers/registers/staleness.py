@@ -22,8 +22,6 @@ Three helpers do the measuring:
   concurrent writes is unknown.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ value must have become present: the first end among its write and its reads.
 `Spans.pack` packs a key and a time into one integer, so that one sorted array serves all keys.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -14,8 +14,6 @@ its entries, their sources and ambiguous reads. A compare-and-set can be both a 
 stale reads that the values alone do not show.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

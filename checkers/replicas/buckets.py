@@ -1,7 +1,5 @@
 """Records sorted into buckets on disk, so that a long run is judged one bucket at a time."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -13,8 +13,6 @@ A *cell* is what one replica holds of one key, and a *level* is the consistency 
 the key was written. A *hint* is a write that a node keeps for a replica that was unreachable.
 """
 
-from __future__ import annotations
-
 from splitbrain.checkers.replicas.dump import Cell, Dumps, KeyAtLevel
 from splitbrain.checkers.replicas.readings import compare_readings
 from splitbrain.checkers.replicas.replica_evidence import are_repaired, join_nodes, show_cell

@@ -10,8 +10,6 @@ The checkers of this package share these terms:
 - *hint*: a write that a node keeps for a replica that was unreachable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Literal

@@ -29,8 +29,6 @@ may hide the reason. In the second case the verdict is unknown. `KeyEvidence.is_
 and `KeyEvidence.may_gap_hide_excuse` have the exact rules.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -19,8 +19,6 @@ write's identifier (`dot`), the number of acknowledgements that it required (`ne
 that acknowledged (`acks`), and each stand-in with the replica that it replaced (`hints`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.checkers.replicas.dump import format_dot

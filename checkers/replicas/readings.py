@@ -7,8 +7,6 @@ same content. Without positions they must agree only after the system has settle
 A replica that stays behind is *stuck* if the run watched it for long enough and marked it so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

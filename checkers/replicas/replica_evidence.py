@@ -6,8 +6,6 @@ When a key is deleted, its cell holds a *tombstone*, which the replica later *dr
 A *dot* is the id of a write. The `name` of a cell or write is its consistency level and its key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

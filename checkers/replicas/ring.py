@@ -13,8 +13,6 @@ Other points are an anomaly, and the shares are then also compared with those of
 which the share of one of n nodes with V points each has the distribution Beta(V, (n-1)V).
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence

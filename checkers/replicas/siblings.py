@@ -17,8 +17,6 @@ has acknowledged or seen.
 See Preguiça et al., "Dotted Version Vectors", 2012, and Almeida et al. 2014.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

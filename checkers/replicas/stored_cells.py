@@ -19,8 +19,6 @@ It never held the write with the rank (20, "n2", 1). Before position 5 its highe
 so it had not included that write yet. Before position 7 the highest is 30, so by then it had.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from dataclasses import dataclass, field

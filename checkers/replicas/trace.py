@@ -30,8 +30,6 @@ cell that was buried had replaced it. Each "stored" record becomes a `StoredCell
 summarises those of one node and key, and `_CellIndex` holds these summaries for a whole bucket.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ The rules are:
 - The versions in a cell are concurrent (an *antichain*): none is in the context of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 

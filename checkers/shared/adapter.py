@@ -1,7 +1,5 @@
 """Wraps a user's checker, which may be a plain class, so that it has all members of `Checker`."""
 
-from __future__ import annotations
-
 import inspect
 from contextlib import suppress
 from functools import partial

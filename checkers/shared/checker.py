@@ -1,7 +1,5 @@
 """Base classes of checkers: their parameters are the fields of a dataclass."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Runs checkers on the same evidence, within limits, so that one's crash does not stop others."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -11,8 +11,6 @@ the compare-and-set with it, since that saw 1, and then the read, since that saw
 `minimize` uses this to shrink a history. An operation's *number* is its index in that history.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf

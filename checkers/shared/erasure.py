@@ -5,8 +5,6 @@ must survive every fault, as the checker `linearizable` also demands. Nor does i
 disagree in the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

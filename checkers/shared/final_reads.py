@@ -4,8 +4,6 @@ An imported history can *mark* such reads, by naming them `final-read` instead o
 turn the marks into a mask, and then treat all reads alike.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

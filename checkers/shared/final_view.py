@@ -9,8 +9,6 @@ a user wrote, reads of the earlier rounds are left out too, since they may be ou
 may be judging every read, only those are left out whose answer was given again.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

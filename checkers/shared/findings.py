@@ -6,8 +6,6 @@ those that are shown. The last functions tell checkers whether the system had se
 final reads.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ between two resets as if they were a run of their own, and its verdicts are merg
 that every run has judge how the system served, not its data, and so see the whole run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise

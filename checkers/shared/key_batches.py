@@ -1,7 +1,5 @@
 """Splits a long history by key, for checkers that judge each key by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import numpy as np

@@ -10,8 +10,6 @@ kept, and what the others wrote is erased from their reads. For example, if only
 that appended 2 is removed, a read of [1, 2, 3] becomes a read of [1, 3].
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

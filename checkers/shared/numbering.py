@@ -14,8 +14,6 @@ A *code* is not such a number. It is an index into the `dictionary` of texts of 
 or `_NULL_CODE`, so the codes of different columns cannot be compared.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

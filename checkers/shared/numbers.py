@@ -1,7 +1,5 @@
 """Rank numbers of any kind and size: integers, fractions, and EDN decimals."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What single operations on a register did and saw."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from math import inf

@@ -3,8 +3,6 @@
 This is the most frequent mistake in new clients, and looks like a value that was never written.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

@@ -1,7 +1,5 @@
 """Describe operations in words."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from splitbrain.core.operation import Operation, Outcome

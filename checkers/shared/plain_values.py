@@ -1,7 +1,5 @@
 """Converts the evidence and statistics of checkers to JSON, also values of numpy and pandas."""
 
-from __future__ import annotations
-
 import datetime as dt
 import sys
 from collections.abc import Mapping

@@ -10,8 +10,6 @@ six positions: key 0 gets 0 to 5, and key 1 gets 6 to 11. In its window, the sec
 from 8 to 10.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Self
 

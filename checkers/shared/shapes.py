@@ -9,8 +9,6 @@ operation's argument and result. In that JSON an EDN set is {"#set":[...]}, and 
 string that ends with M. (EDN is the format of Jepsen's history files.)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Checks the verdict of a user's checker, so that every report can store and show it."""
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Weaknesses that a system declares in its facts. A report names each one that excused a key."""
 
-from __future__ import annotations
-
 from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.rules import Rule

@@ -14,8 +14,6 @@ JSON texts, and `items` that are indexes into it, with -1 for null. A *cell* is 
 micro-operation in these columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

@@ -9,8 +9,6 @@ For example, an account opens with 10. Before a read begins, it has received 5, 
 to another account has timed out. The read must then find a balance from 12 to 15.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ b. The latest write that it saw began at 3. One write had been acknowledged by t
 returned none of those, so it is an anomaly. Counting in this way avoids comparing pairs of writes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -32,8 +32,6 @@ x. If neither sees the other's write, the cycle is T1 -RW-> T2 -RW-> T1.
 `GraphBuilder` collects the edges, and `find_cycles` searches them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple

@@ -22,8 +22,6 @@ path `reader -RW-> auxiliary node -ONWARD-> writer` counts as a single RW depend
 The *proof* of an edge is a number that tells the report from which element the edge follows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

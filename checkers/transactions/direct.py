@@ -9,8 +9,6 @@ misses another (Bailis et al., "Scalable atomic visibility with RAMP transaction
 3).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple

@@ -8,8 +8,6 @@ The argument of an insert is [key, [id, null]] or [key, [null, id]]: the place o
 which of two tables the row goes. The check only looks for a key with two successful inserts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -10,8 +10,6 @@ are subsets of its own. `LEVELS` is the table for transactions that append to li
 of this module turn cycles and other violations into anomalies for the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar

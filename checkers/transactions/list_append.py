@@ -12,8 +12,6 @@ If an element was appended twice to a key, a read does not show which of the app
 key is only checked for elements that no committed transaction appended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar

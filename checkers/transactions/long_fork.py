@@ -16,8 +16,6 @@ So its `appends` are the writes here. A read has the `length` 0 if it found the 
 1 otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar

@@ -10,8 +10,6 @@ as an edge requires it. In a valid history only edges between overlapping transa
 that, so few rounds are needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

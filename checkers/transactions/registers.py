@@ -18,8 +18,6 @@ second read is T1, and its pair is T2. That gives a WW (write-write) edge from T
 leads from a source to its reader, and an RW edge from a reader to a writer that it missed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

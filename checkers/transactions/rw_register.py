@@ -18,8 +18,6 @@ If a weak level is required and holds, stronger ones are not examined, except fo
 single read shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import ClassVar, cast

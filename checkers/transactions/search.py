@@ -12,8 +12,6 @@ For example, take two transactions under snapshot isolation. The first becomes t
 and the second the steps 2 and 3. An extra step 4 stands for the writer of the initial values.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence

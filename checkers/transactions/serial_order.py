@@ -16,8 +16,6 @@ first, then B waits for the reader C, which waits for B. The *choice* "A before 
 deadlock. It is remembered as a *conflict*, which makes A wait for B in the next attempt.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

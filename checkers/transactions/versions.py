@@ -9,8 +9,6 @@ For example, if the longest reads of the keys 0 and 1 are [a, b] and [c], then `
 index in `Accesses.reads`, and returned the slice (`begin`, `length`) of `reads.elements`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

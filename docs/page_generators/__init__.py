@@ -1,7 +1,5 @@
 """Generates what the manual takes from the code: `make docs`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Writes the generated pages: `make pages`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from page_generators import PAGES

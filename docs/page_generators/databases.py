@@ -1,7 +1,5 @@
 """The generated parts of each database's page: its workloads and levels."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The page of which fault works on which cluster, generated from the kinds of cluster."""
 
-from __future__ import annotations
-
 from splitbrain import catalog
 from splitbrain.controller.faults.testbed import make_testbed, why_not
 from splitbrain.core.simulated import SimulatedCluster, require_simulated

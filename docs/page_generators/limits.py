@@ -1,7 +1,5 @@
 """Generates the ranges of a run's options in docs/reference/limits.md."""
 
-from __future__ import annotations
-
 from page_generators.markers import filled
 from splitbrain.cli.run import run
 from splitbrain.cli.settings import plan_flags

@@ -1,7 +1,5 @@
 """Pages are written by hand; `make docs` replaces only what stands between their markers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 DOCS = Path(__file__).parents[1]

@@ -1,7 +1,5 @@
 """The tables of the members of `System`, `Nemesis` and `Checker`, from their declarations."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Generates the tables of docs/reference/rules.md from the table of rules."""
 
-from __future__ import annotations
-
 from page_generators.markers import filled
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.rules import Rule, Stage

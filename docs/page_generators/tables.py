@@ -1,7 +1,5 @@
 """Tables for the generated parts of pages and of the site."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 

@@ -1,7 +1,5 @@
 """Builds the site into the given directory. A broken link, or any other warning, fails."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from pathlib import Path

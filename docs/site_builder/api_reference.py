@@ -1,7 +1,5 @@
 """Reads the public names from docs/reference/python-api.md, and has autodoc describe them."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import re

@@ -1,7 +1,5 @@
 """The sections on all commands and their options, generated from the click commands."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

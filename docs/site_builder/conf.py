@@ -1,7 +1,5 @@
 """Sphinx's settings. The source directory is the repository, since pages link beyond docs/."""
 
-from __future__ import annotations
-
 import posixpath
 from typing import Any
 

@@ -4,8 +4,6 @@ A link to such a file that stands alone in its paragraph is followed by the file
 host it stays a link, so no page has a copy that could go out of date.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Lists the fields of the JSON output, as its schema describes them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ A page names the command, and has a comment such as `<!-- site: options -->` whe
 belongs. So no page keeps a copy of what the code says.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 

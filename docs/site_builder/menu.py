@@ -1,7 +1,5 @@
 """Makes the site's menu from the table of contents in docs/README.md."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ Reports ask before they mention any of these. A lone PostgreSQL calls itself a p
 two stateless servers has the most traffic, but neither was elected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

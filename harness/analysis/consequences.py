@@ -1,7 +1,5 @@
 """What checkers report when a system loses writes, each as "checker: anomaly"."""
 
-from __future__ import annotations
-
 
 def list_failures(checker: str, anomalies: str) -> tuple[str, ...]:
     """Return "checker: anomaly" for each of the space-separated names in `anomalies`."""

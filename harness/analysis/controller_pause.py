@@ -4,8 +4,6 @@ Each such period is recorded as a note in the journal. This module creates those
 them back, so that the system under test is not blamed for delays that it did not cause.
 """
 
-from __future__ import annotations
-
 import math
 
 from splitbrain.core.evidence import Evidence

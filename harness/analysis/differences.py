@@ -1,7 +1,5 @@
 """Shortens long texts so that the place where they differ stays visible."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from os.path import commonprefix
 

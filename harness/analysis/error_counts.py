@@ -5,8 +5,6 @@ thirty texts. Errors therefore count as the same if they differ only in a URL, o
 that a report cuts off. Other numbers do tell them apart, since they may be status codes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

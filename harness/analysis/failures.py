@@ -4,8 +4,6 @@ A redirect is an error that only sends the client to another node, such as "not 
 systems return many, so redirects rarely say what is wrong.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.analysis.error_counts import find_top_error

@@ -5,8 +5,6 @@ read from it: the system call at which a node was crashed ("held"), the files th
 shortened, and deliberate corruption. Each becomes a `Clue`, which is one line of a report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A line that names its level is believed. Any other is judged by its words.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Makes a log line in JSON readable: its level and message first, then its fields."""
 
-from __future__ import annotations
-
 import json
 
 # The names that common logging libraries give to each kind of field.

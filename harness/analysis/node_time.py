@@ -8,8 +8,6 @@ the offset, and `NodeTime` subtracts it.
 converts it with a `NodeTime`.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence

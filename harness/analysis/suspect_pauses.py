@@ -5,8 +5,6 @@ that matters has an operation of the proof entirely within it. Failing that, the
 serving one of them, and failing that, it has left wrong state behind shortly before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 

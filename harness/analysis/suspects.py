@@ -12,8 +12,6 @@ Two sets of effects are weighed specially. `MILD_EFFECTS` only make race conditi
 they count less. `LASTING_EFFECTS` change what a node has stored, so they count more.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ that record ends at its last mention of the signal. Neither applies where a time
 daemon's own exit shows that a line came earlier.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ A trace in memory is a tuple, which is simply scanned. A stored trace may be lar
 are `IndexedRecords`, which can skip the parts without the wanted events.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Dates the log lines that have no timestamp, by when their log was seen to grow."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 

@@ -4,7 +4,6 @@ The tables hold import references instead of classes, so that listing names impo
 """
 
 # ruff: noqa: ISC004 - a summary may take two lines
-from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A cluster that lacks a method, has the wrong parameters or has no name is refuse
 instead of failing in the middle of a run.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Planted bugs and known findings by name, and the plans that reproduce them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any, cast

@@ -4,8 +4,6 @@ A description is either a sentence "name: meaning." in the class's docstring, or
 after the field. Python discards the latter, so it is read from the source.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

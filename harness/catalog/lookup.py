@@ -9,8 +9,6 @@ A role is a kind of plug-in here, such as "system" or "checker". That is unrelat
 and `_instantiate` calls it. An adapter then checks a user's object (`plugins/adapter.py`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import importlib

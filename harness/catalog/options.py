@@ -1,7 +1,5 @@
 """The options of a system and the parameters of a workload, as their classes describe them."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import json

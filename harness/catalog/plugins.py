@@ -1,7 +1,5 @@
 """Loads plug-ins: `package.module:Attribute`, `path/to/file.py:Attribute`, entry points."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import sys

@@ -4,8 +4,6 @@
 known protocol is a built-in client, such as that for PostgreSQL, which a user's system can reuse.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ It holds the failing run and the results of further experiments, and lists the e
 still missing. `claim_page` writes it to a folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

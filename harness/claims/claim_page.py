@@ -4,8 +4,6 @@ A `Claim` holds the failure, its stored run and the results of experiments on it
 interprets the evidence of that run for reports, for example by listing the faults that took hold.
 """
 
-from __future__ import annotations
-
 import json
 import platform
 import shutil

@@ -6,8 +6,6 @@ seconds since the load began, so that they can be read side by side. An `Account
 evidence together with its faults.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from math import inf

@@ -4,8 +4,6 @@ Every password is masked where it follows a name such as `password`, or stands i
 *distinct* password, one that is unlikely to occur with another meaning, is masked everywhere.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

@@ -1,7 +1,5 @@
 """The command `accept`: adds a finding of a hunt or sweep to the file of accepted findings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

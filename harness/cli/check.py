@@ -1,7 +1,5 @@
 """The commands that work on recorded histories: `check`, `export` and `show`."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ project is the user's own Vagrantfile. Commands that create no machines call `_f
 number is only a placeholder.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from typing import TYPE_CHECKING

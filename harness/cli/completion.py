@@ -1,7 +1,5 @@
 """Shell completion: names in the catalogue, planted bugs and stored runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from itertools import islice

@@ -4,8 +4,6 @@
 prints the operations.
 """
 
-from __future__ import annotations
-
 import bdb
 import logging
 import os

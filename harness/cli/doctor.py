@@ -1,7 +1,5 @@
 """The commands `doctor` and `cleanup`: what works on this machine, and what runs left behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The examples in each command's help."""
 
-from __future__ import annotations
-
 
 def examples(*arguments: str) -> str:
     """Return the epilog of a command. arguments: for each example, what follows `splitbrain`."""

@@ -5,8 +5,6 @@ modules. For most callers that is too late. Their requests are performed in a ch
 (`parallel/helper`), and the results of its runs are read from the store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The layout of `run --help` and `hunt --help`, which have too many options for one list."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -12,8 +12,6 @@ Four properties of the kind of cluster decide how that is done:
 - `is_local`: the hosts share this machine, so the hunt chooses their number and load.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ The child performs the run, sends its exit code through a pipe, detaches from th
 holds the hosts. The parent only waits for that code, and exits with it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

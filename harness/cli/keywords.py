@@ -5,8 +5,6 @@ Environment variables do not apply: they must not change what a test runs. `proj
 decides which entries of the settings file do.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path

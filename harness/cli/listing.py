@@ -1,7 +1,5 @@
 """The command `list`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

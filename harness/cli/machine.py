@@ -6,8 +6,6 @@ its start if it can. A thread stays in the network in which it was started, so t
 made before users' code is imported.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from functools import partial

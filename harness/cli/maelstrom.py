@@ -5,8 +5,6 @@ options, with its defaults, and inherits the others from `run` or `hunt`. `_invo
 into options of the system `maelstrom` and parameters of the workload.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 254 usage error, 255 the harness itse
 are several, the worst counts, in the order 255, 254, 1, 2, 0.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence

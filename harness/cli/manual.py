@@ -1,7 +1,5 @@
 """The command `manual`: the pages of the manual, in a checkout as well as from the wheel."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

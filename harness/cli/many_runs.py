@@ -5,8 +5,6 @@ report through callbacks, which this module connects to the terminal: `say` prin
 stays, and `on_progress` redraws the progress line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ The files are copies of those in `splitbrain.templates`, with the user's name in
 "example" and "Example". The role is the kind of thing to create, such as "system".
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ Each shrunk run has a record of its `symptom` and its `needs`: the faults that a
 often runs failed with and without them.
 """
 
-from __future__ import annotations
-
 import shlex
 from itertools import chain, count
 from pathlib import Path

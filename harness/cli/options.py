@@ -1,7 +1,5 @@
 """Options shared by several commands, and the types of their values."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """The output of commands, with handling of closed pipes and streams."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

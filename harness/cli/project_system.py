@@ -3,8 +3,6 @@
 Only the settings that say what is tested apply. Faults, times and the cluster are the test's own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

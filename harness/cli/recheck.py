@@ -1,7 +1,5 @@
 """Reruns the plan of a finding for a regression test, to see whether it still fails."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, replace
 from pathlib import Path

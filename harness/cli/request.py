@@ -5,8 +5,6 @@ performs the request does not know which. A request can be pickled, and so be pe
 process (`from_python.py`).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields

@@ -9,8 +9,6 @@ saved machine, `_run_seeds` simulates many seeds and prints a summary, and `RunS
 shows each run.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

@@ -12,8 +12,6 @@ next run reuse them. `Keeping` preserves the hosts or the data of an invalid run
 inspect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The command `serve`: the store in a browser."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

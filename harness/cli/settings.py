@@ -8,8 +8,6 @@ sources: `--system` on the command line drops the file's `workload`, which was m
 system.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

@@ -1,7 +1,5 @@
 """The command `shell`: enters a node of held hosts, or of an emulated run at some time."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import partial

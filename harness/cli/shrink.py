@@ -1,7 +1,5 @@
 """The command `shrink`, and the steps that `new test` shares with it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Shrinks a run for the commands `shrink` and `new test`, and shows the progress."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rich.console import Console

@@ -7,8 +7,6 @@ that the user has not given on the command line too, the user must confirm it. A
 confirmation: its seal (`store/seal.py`) shows that this user has made or trusted it here.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The controller's side of the agent: installs it on a node and sends it commands."""
 
-from __future__ import annotations
-
 import functools
 import io
 import json

@@ -7,13 +7,12 @@ packets and data files. So the controller remembers both. A subclass that reboot
 `_keep_found_data` before, and calls `_inject_again` afterwards.
 """
 
-from __future__ import annotations
-
 import functools
 import logging
 from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import override
 
 from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.clocks import ENVIRONMENT, LayeredClocks, PreloadClocks, RealClocks
@@ -34,7 +33,6 @@ from splitbrain.cluster.threads import AgentThreads
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin import override
 from splitbrain.core.roles import Roles
 from splitbrain.core.value import Value
 

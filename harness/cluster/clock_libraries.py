@@ -9,8 +9,6 @@ Their C sources are in this package. The name of each cached file has a hash of 
 compiler arguments, so a change to either leads to a new compilation.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import platform

@@ -4,8 +4,6 @@ A skew has an *offset*, a *rate* of drift, and perhaps a *strobe*: an interval a
 is switched off and on. Each skew is verified, and the measurements are returned as its *proof*.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from abc import abstractmethod

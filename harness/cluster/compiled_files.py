@@ -1,7 +1,5 @@
 """Tells from their headers for which systems programs and libraries were compiled."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Copies files of this machine to hosts, at the same paths."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 from collections.abc import Mapping, Sequence

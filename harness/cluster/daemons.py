@@ -11,8 +11,6 @@ after others, its *prerequisites*, that thread first waits for those. A new faul
 which tells the thread that its work no longer counts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math
@@ -21,7 +19,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from typing import Any
+from typing import Any, override
 
 from splitbrain.cluster import signals
 from splitbrain.cluster.agent.fatal_lines import READ_BYTES, fatal_lines
@@ -40,7 +38,6 @@ from splitbrain.core.errors import (
 from splitbrain.core.facets import KEPT_DOWN, Daemons, ResourceUsage, SignalOutcome
 from splitbrain.core.forced_stop import DEFAULT_GRACE_S, ForcedStop
 from splitbrain.core.host import Host
-from splitbrain.core.plugin import override
 from splitbrain.core.start_order import awaited_daemons
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value

@@ -4,8 +4,6 @@ The node notes times by its own clock. They are moved to the controller's by ask
 time: it was read between the question and the answer.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import time

@@ -9,8 +9,6 @@ fault took hold. Its answer to healing may say how often the system met the faul
 and returns the results by node.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from abc import ABC, abstractmethod

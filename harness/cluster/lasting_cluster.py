@@ -12,8 +12,6 @@ controllers. A helper process keeps renewing each host's *lease*. If that runs o
 that the controller is gone, and its watchdog heals all faults.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib
@@ -32,7 +30,7 @@ from splitbrain.cluster.lease import await_renewal
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import PUT_TIMEOUT_S, SshHost
 from splitbrain.cluster.ssh.exchange import Call
-from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, WITHDRAW_LIMIT_S, R, SshCluster
+from splitbrain.cluster.ssh_cluster import OWN_FOLDERS, WITHDRAW_LIMIT_S, Running, SshCluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError
 from splitbrain.core.host import Completed
 from splitbrain.core.system import DaemonSpec
@@ -113,7 +111,7 @@ class _Kept:
     `renew` was rebooted or used by others."""
 
 
-class LastingCluster(SshCluster[R]):
+class LastingCluster[R: Running](SshCluster[R]):
     """A cluster whose hosts outlive runs.
 
     A subclass's `up` must call `_forget_earlier_runs`, and end by calling `_provide`.

@@ -1,7 +1,5 @@
 """Tracks which fault holds what: the state of a node is the union of its layers. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum

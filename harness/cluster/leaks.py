@@ -12,8 +12,6 @@ A *victim* is a node that should drop the packets of its *peers*. In samples, "w
 source and a destination address, and "segments" are pairs of TCP sequence numbers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping

@@ -7,8 +7,6 @@ the controller does. It reads its configuration as one line of JSON from standar
 stays open: when it closes, the controller has ended.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

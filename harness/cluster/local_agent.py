@@ -1,7 +1,5 @@
 """An agent that runs on this machine, beside the containers or clients whose network it is in."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -12,8 +12,6 @@ A kind that comes a few times, and equally often in all recordings, has a point 
 other is taken for a poll, and has one. So is a kind that comes at equal intervals.
 """
 
-from __future__ import annotations
-
 import calendar
 import re
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Mounts that only the calling thread sees, and the threads and programs that it starts."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from pathlib import Path

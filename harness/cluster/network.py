@@ -15,12 +15,10 @@ A node has a main address, in `_addresses`, and may have further ones, which `No
 before each fault. A *leak* is a packet that got around a partition all the same.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, override
 
 from msgspec.structs import asdict
 
@@ -31,7 +29,6 @@ from splitbrain.cluster.node_addresses import ASK_S, NodeAddresses
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import CLIENTS, Grudge, Network, PacketFault, PacketFaults
-from splitbrain.core.plugin import override
 from splitbrain.core.reach import Reach, add_up, take_reach
 from splitbrain.core.value import Value
 

@@ -4,8 +4,6 @@ Nodes may talk to each other by other addresses than the main ones, which client
 node is asked for its further addresses, and its peers probe which of them they reach.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

@@ -8,8 +8,6 @@ as on Fedora or macOS, the controller copies the sources' lists to the host. The
 their signatures, and names the files to download with their checksums.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.client

@@ -4,8 +4,6 @@
 its size. Machines without internet access get the packages from this one.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess

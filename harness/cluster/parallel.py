@@ -1,7 +1,5 @@
 """Runs a function on several nodes in parallel."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor

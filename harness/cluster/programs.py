@@ -1,7 +1,5 @@
 """Runs this machine's own programs: short tools, and long ones that a stopped run has to end."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import selectors

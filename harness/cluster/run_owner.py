@@ -8,8 +8,6 @@ Runs of releases up to 0.10.0 hold no lock, and a namespace of Kubernetes has no
 a process, which counts as dead only if we would see it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

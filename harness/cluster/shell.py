@@ -8,8 +8,6 @@ that. Each message of `serve` begins with a byte for its kind: standard output, 
 exit status, or the reason why the command could not be started.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ A signal may stop the process, end it, or only tell it something. Which of these
 the program, so it is observed. `agent/faults/signals.py` is the node's side.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -13,8 +13,6 @@ On each node, the *watchdog* is the process that heals the node when the lease p
 the parent process of a daemon. `ask` sends a command to a node's agent, and returns its answer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """The `taps` facet: the controller's side of the nodes' taps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -11,8 +11,6 @@ sites. A layer is the id under which one fault is applied and healed. The *trace
 process on a node that stops the threads.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Calls functions in threads: once, repeatedly, or for each node."""
 
-from __future__ import annotations
-
 import contextvars
 import threading
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Lets another thread stop a run."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -7,8 +7,6 @@ So the free disk space and memory of each host are measured, and the *budget*, w
 size of the large values, is lowered to fit. A run that *fills* sets out to write its whole budget.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ hides that choice: a run calls `bring_up`, `start`, `stop` and `take_down`, and 
 decides how much of that work is needed. `FreshHosts` is the simple case that keeps nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager

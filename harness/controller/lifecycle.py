@@ -13,8 +13,6 @@
 So whatever happens, every fault is healed, the journal is kept and the cluster is torn down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
 from dataclasses import replace

@@ -5,8 +5,6 @@ Nodes do not see all files of the controller's machine, so a daemon may end with
 therefore looked up in both places.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

@@ -19,8 +19,6 @@ although no fault has come since then. Before their first success, the layout th
 installed ends a wait only by a much longer stall. After giving up, each later wait asks once.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

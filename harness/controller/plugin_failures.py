@@ -12,8 +12,6 @@ every case the faults are healed and the history is judged, and an anomaly gives
 failure is recorded in the journal, so that checking the stored run again does not find it valid.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reports the progress of a run to its monitor, a few times a second of real time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field

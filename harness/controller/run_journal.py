@@ -1,7 +1,5 @@
 """What the controller itself writes into the journal of a run: phases, notes and clock samples."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass

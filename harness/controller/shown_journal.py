@@ -1,7 +1,5 @@
 """A journal that shows each record before the run acts on it, for `--debug`."""
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 from splitbrain.core.journal import Record, encode, read_record

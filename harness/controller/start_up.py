@@ -12,8 +12,6 @@ of its daemons run, since later groups may need it. For example, Kafka with a ro
 4. Kafka is set up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

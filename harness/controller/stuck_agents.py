@@ -10,8 +10,6 @@ node fail at once. The other nodes are healed as usual. This one is healed when 
 down, or by its watchdog when the lease ends.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

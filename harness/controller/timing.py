@@ -4,8 +4,6 @@ All differences between the two are in these classes and in what they create; th
 is the same.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future

@@ -5,8 +5,6 @@ here is never an error: if it does not fit, it stays the user's own, and the run
 checker of this name in a run of an earlier release is the user's.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

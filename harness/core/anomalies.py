@@ -5,8 +5,6 @@ Checkers report anomalies by name. Reports sort them by the severity in this tab
 the time in which a system must work again after its faults are healed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, IntEnum, auto
 from typing import NamedTuple

@@ -5,8 +5,6 @@ defect of a real database, or one that a user has accepted. Each entry says how 
 failure, and how to recognise it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal

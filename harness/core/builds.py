@@ -1,7 +1,5 @@
 """Builds: the versions of a system between which an upgrade moves its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePath

@@ -5,8 +5,6 @@ requests that it wants sent, so that the same code runs over sockets and in the 
 each operation with `Ok`, `Fail` or `Info`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

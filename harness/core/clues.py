@@ -8,8 +8,6 @@ compared by their form, which ignores numbers: "elected in term 3" and "elected 
 same form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 import msgspec

@@ -8,8 +8,6 @@ A cluster is used in this order: `precheck`, `entered`, `up`, `start`, the load 
 cluster that lacks the feature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace

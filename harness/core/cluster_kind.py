@@ -22,8 +22,6 @@ of a hunt creates a set of its own. With the second there is only one set, so ru
 A run normally installs the system on the nodes. With `--attach` it tests one that already runs.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ A unit is a pair of a file and a line number. Coverage counts units, so that a l
 compiler inlined into several functions counts once.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property

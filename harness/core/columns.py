@@ -24,8 +24,6 @@ After the classes, the module has three groups of functions:
   `build_blank_column` as an `IntegerColumn`, and `build_blank_coded_column` as a `CodedColumn`.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import operator

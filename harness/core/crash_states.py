@@ -11,8 +11,6 @@ A run that *screens* tries many images with little patience, and what it finds i
 Any other run has one image, and is judged as always.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence

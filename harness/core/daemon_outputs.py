@@ -3,8 +3,6 @@
 Only reports read this. No verdict depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

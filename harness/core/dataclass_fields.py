@@ -1,7 +1,5 @@
 """Keeps users' code working with classes that were dataclasses and are now msgspec structs."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgspec

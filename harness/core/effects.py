@@ -12,8 +12,6 @@ The table `EFFECTS` has the words that reports use for each effect. The planner,
 faults of a hunt's next run, reads it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto

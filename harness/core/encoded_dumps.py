@@ -1,7 +1,5 @@
 """Long dumps of replicas, which stay encoded: objects need ten times the memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

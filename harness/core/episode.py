@@ -4,8 +4,6 @@ Random schedules are drawn as a series of episodes. Their lengths depend on the 
 long the system needs to work again without a failed node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol

@@ -4,8 +4,6 @@ Three families never mix: outcomes (Ok, Fail, Info) say what the system did, a `
 that the test bed or its input is at fault, and an assertion says that the harness has a bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -8,8 +8,6 @@ The module begins with the names of the facts that a run records. Then come the 
 the class `Evidence` that holds them, and the functions that build it from a journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The exit codes of the commands, and which one wins if there are several."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

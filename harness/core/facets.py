@@ -14,8 +14,6 @@ Each facet is a protocol below, preceded by the structs that its methods take. `
 end, holds them all.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field

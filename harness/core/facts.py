@@ -14,8 +14,6 @@ The names are stored, so they must never change. A fact that holds a whole recor
 module of that record, as in `Quorum.of`, `Meanings.of` and `FinalRecord.from_facts`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -9,8 +9,6 @@ holds. Its target is plain JSON. `Same`, `Others` and `InRole` are the parsed fo
 that are objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Any, Literal

@@ -45,8 +45,6 @@ Its *shape* is the variant of the kind, such as the way in which a partition div
     its healing     {"reach": {"met": 12, ...}}, which `reach.py` explains
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

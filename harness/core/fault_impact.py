@@ -6,8 +6,6 @@ nearest start or end of another fault, and count only the requests that lie enti
 period reaches beyond the load.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, fields

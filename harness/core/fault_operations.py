@@ -4,8 +4,6 @@ A long run has thousands of faults and millions of operations. So the windows ar
 disjoint periods, and each operation finds its period by binary search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

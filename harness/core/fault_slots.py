@@ -5,8 +5,6 @@ fault. A slot depends only on the kind's random generator and its own number, so
 fault, or a whole kind, does not move the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

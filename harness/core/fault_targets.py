@@ -25,8 +25,6 @@ names above to that role. If a target names no role, roles that are marked `spar
 In a `ClusterView`, `nodes` are the candidates for this fault, and `everyone` is the whole cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from splitbrain.core.errors import HarnessError, NobodyToHitError, UsageError

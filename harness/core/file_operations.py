@@ -9,8 +9,6 @@ A *point* names a call in a way that holds for other runs too, such as the secon
 like `wal/*.log`. The node's tracer gives these names, both when it records and when it sets a trap.
 """
 
-from __future__ import annotations
-
 import bisect
 import re
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ stack frames. Which faults a finding needs is learned by experiment: the failing
 with and without them, and `Needs` holds the tally of each group.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The record of a daemon that outlived its grace period, the time from SIGTERM to SIGKILL."""
 
-from __future__ import annotations
-
 import msgspec
 
 DEFAULT_GRACE_S = 3.0

@@ -1,7 +1,5 @@
 """Keeps the names of earlier releases importable from a module, with a deprecation warning."""
 
-from __future__ import annotations
-
 import importlib
 import warnings
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 It is derived from `Verdict.rules`, and decides nothing. New code reads the rules instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum

@@ -4,8 +4,6 @@ An idle worker asks the generator for an operation and receives it with the next
 is changed in place, so a generator can be simulated, stored and replayed.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec

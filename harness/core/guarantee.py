@@ -1,7 +1,5 @@
 """The consistency level that a workload is checked for, and where that level comes from."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -14,8 +14,6 @@ A history is built in chunks (`build_history_parts`), which are then joined, sor
 (`join_history_parts`). `core/history_frame.py` reads operations from a user's pandas frame.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice

@@ -5,8 +5,6 @@ checked, because pandas converts silently: integers with one empty cell among th
 which round large numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
 

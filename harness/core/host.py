@@ -1,7 +1,5 @@
 """Hosts: their addresses, and what the harness can do on one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -7,8 +7,6 @@ file, counted from 0 with the header, is its index: indexes define the order of 
 A writer that is killed may leave a torn tail: an incomplete last record, which readers ignore.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 import zlib

@@ -3,8 +3,6 @@
 The controller polls `System.primaries` during the load, and writes a note when the answer changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

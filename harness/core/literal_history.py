@@ -1,7 +1,5 @@
 """Short histories written by hand, for the unit tests of checkers."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Sequence

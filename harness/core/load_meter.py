@@ -16,8 +16,6 @@ of time. So the meter notes the times that each chunk of rows covers, and reads 
 that touch a period.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass, fields

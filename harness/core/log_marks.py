@@ -1,7 +1,5 @@
 """The lines with which a run encloses a part of a daemon's log whose exit a test has caused."""
 
-from __future__ import annotations
-
 ACTION_MARK = "splitbrain: the test acts on it"
 """Is written before a test starts or signals a daemon."""
 EXPECTED_EXIT_MARK = "splitbrain: the test was told that it has ended"

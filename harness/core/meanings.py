@@ -19,8 +19,6 @@ The argument of a transaction is a list of steps [f, key, value], such as ["r", 
     ("from", "to")   {"from": "x", "to": "y", "sum": 5}  x, y
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Reads the members of a plug-in, some of whose names a user may have taken for something else."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, get_origin
 

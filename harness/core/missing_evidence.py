@@ -8,8 +8,6 @@ Each checker declares the kinds of evidence that it reads, its `Need`s. For exam
 affects only the checkers with `Need.LOGS`, while lost facts affect all checkers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ An upgrade that took hold lists its moves in its proof. One that failed has no p
 for which it was missed names the builds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Names from users: parses lists of them, suggests similar ones, and makes file names of them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches

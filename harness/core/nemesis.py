@@ -11,8 +11,6 @@ faults that a random schedule or a hunt has chosen. Each is named after the sort
 wanted. For example, `mild` of the nemesis `packets` returns a delay of 4 to 30 ms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Objectives: the limits on failures, outages, latency and throughput that a user requires."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from itertools import pairwise

@@ -6,8 +6,6 @@ from the files that it writes. A hunt combines the observations of all its runs 
 `Observed.merged`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import PurePosixPath

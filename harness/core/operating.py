@@ -4,8 +4,6 @@ They read and write files, run commands, and start daemons with other settings. 
 lists them among all steps.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ An `Operation` is one call that a client made. A `Function` describes all calls 
 defines the built-in functions, and a vocabulary for each data type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

@@ -5,8 +5,6 @@ Optional members are therefore declared in a class of defaults, which is combine
 The object itself is not changed, since it may be frozen or have slots.
 """
 
-from __future__ import annotations
-
 import inspect
 from types import MethodType
 from typing import Any

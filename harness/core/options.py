@@ -5,8 +5,6 @@ defaults apply to options that are not given. Rules across several fields are ch
 `__post_init__`, which raises ValueError.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Mapping, Sequence

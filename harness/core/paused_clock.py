@@ -1,7 +1,5 @@
 """A clock that stands still in given pauses. Reading it takes a binary search, however many."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The one meaning of a percentile: the nearest rank, which is always a value that was measured."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

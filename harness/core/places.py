@@ -7,8 +7,6 @@ A place has a name, by which schedules, reports and shrinking refer to it:
 - a system call: "before send", "after sync of wal-*"
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 

@@ -20,29 +20,15 @@ A user's `class Mine(System)` meets this module at three times:
    `implemented(mine.primaries)` is None unless `Mine` overrides that method.
 """
 
-from __future__ import annotations
-
-import builtins
 import inspect
 import re
-import sys
 import typing
-from collections import ChainMap, defaultdict
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
-from typing import TYPE_CHECKING, Annotated, Any, cast, get_args, get_origin
-
-if TYPE_CHECKING:
-    from typing import override as override  # noqa: PLC0414 - type checkers bring it
-elif hasattr(typing, "override"):
-    override = typing.override
-else:
-
-    def override[F: Callable[..., object]](method: F, /) -> F:
-        """Mark a method, so that a type checker reports it if no base class has its name."""
-        return method
+from typing import Annotated, Any, cast, get_args, get_origin
 
 
 class Duration(Enum):
@@ -191,28 +177,32 @@ def members_of(base: type) -> Mapping[str, Member]:
 
 
 def _read_attributes(base: type) -> Iterator[Member]:
-    for name, text in inspect.get_annotations(base).items():
-        hint = _evaluate_annotation(text, base)
-        spec = MemberSpec()
+    for name, hint in _read_annotations(base).items():
         if get_origin(hint) is Annotated:
-            hint, spec = get_args(hint)
-        yield Member(name, hint, spec)
+            yield Member(name, *get_args(hint))
+        else:
+            yield Member(name, hint, MemberSpec())
 
 
 def _read_methods(base: type) -> Iterator[Member]:
     for name, function in vars(base).items():
         if inspect.isfunction(function) and function in _BASE_METHOD_SPECS:
-            signature = inspect.signature(function)
-            return_type = _evaluate_annotation(signature.return_annotation, base)
-            parameters = tuple(signature.parameters)[1:]  # without self
+            return_type = _read_annotations(function)["return"]
+            parameters = tuple(read_signature(function).parameters)[1:]  # without self
             yield Member(name, return_type, _BASE_METHOD_SPECS[function], parameters)
 
 
-def _evaluate_annotation(annotation: str, base: type) -> Any:  # noqa: ANN401
-    """Return the type of an annotation; names that only type checkers import stand for Any."""
-    module = vars(sys.modules[base.__module__])
-    unknown_names: dict[str, Any] = defaultdict(lambda: Any)
-    return eval(annotation, module, ChainMap(module, vars(builtins), unknown_names))
+def _read_annotations(owner: Callable[..., object]) -> dict[str, Any]:
+    """Return the annotations; a name that only type checkers import becomes a `ForwardRef`."""
+    return get_annotations(owner, format=Format.FORWARDREF)
+
+
+def read_signature(function: Callable[..., object]) -> inspect.Signature:
+    """Return a signature, also if its annotations have names that only type checkers import.
+
+    `inspect.signature` alone evaluates them, and so raises NameError.
+    """
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
 
 
 def implemented[F: Callable[..., object]](bound: F) -> F | None:

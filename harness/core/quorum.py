@@ -4,8 +4,6 @@ A node is away if it is down, paused or cut off. `tolerates` is "minority" or a 
 it into limits, one for each role and one for the roles together, and stores them for its checkers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec

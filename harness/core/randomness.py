@@ -8,8 +8,6 @@ values, pass different labels as `number`: `rng.integer(6, 1)` and `rng.integer(
 separate rolls of a die.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Sequence

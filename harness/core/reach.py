@@ -9,8 +9,6 @@ Faults whose proof is about the system itself, such as the processes that a kill
 count. Nor is anything concluded from a count that is missing, as in the runs of earlier releases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

@@ -4,8 +4,6 @@ A redirect only sends a client to another node, so reports do not present it as 
 are recorded by their form: the text with each word that contains a digit replaced by 0.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

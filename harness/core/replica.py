@@ -4,8 +4,6 @@
 applied their log up to the same position must have the same content.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Roles: groups of nodes that run the same daemons, such as coordinators, storage and gateways."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -12,8 +12,6 @@ named "share". If a rule applies during the run, the controller writes its recor
 where `recorded_rules` finds it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ To draw a schedule is to generate random faults from the seed; a drawing is a st
 Times "on plain hardware" are multiplied by the pace of a slower cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields, replace
 from pathlib import Path

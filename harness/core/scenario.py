@@ -18,8 +18,6 @@ The classes here are only data. To *play* a scenario is to take its steps during
 `controller/faults/scenario_player.py` does. It reports its measurements to the hunt in `Played`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Literal

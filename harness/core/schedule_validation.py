@@ -11,8 +11,6 @@ A fault can depend on another in two ways. Its start may wait for the other (`Af
 dependencies must exist and form no cycle, and they determine each fault's earliest start.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter

@@ -10,8 +10,6 @@ files, commands and daemons from `core/operating.py`. Times in steps are meant f
 normal speed, and the run multiplies them by the cluster's pace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Annotated, Any, Literal

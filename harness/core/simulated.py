@@ -10,8 +10,6 @@ else: the text output that people read. An *operator's question* asks a node abo
 directly, and is not a client's request. A *client core* is the logic of a client without its I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NoReturn, Protocol, runtime_checkable

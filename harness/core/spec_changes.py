@@ -8,8 +8,6 @@ The method: the run sends each specification as JSON. The test calls its functio
 only what differs, as a `SpecChange`. That is stored, and can be applied to a similar specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from typing import Any, get_type_hints

@@ -1,7 +1,5 @@
 """The order in which daemons start, by `after` in their `DaemonSpec`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from splitbrain.core.system import DaemonSpec

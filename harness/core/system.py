@@ -19,8 +19,6 @@ These arguments of `MemberSpec` recur below:
 - `synonyms`: names that users may give the method by mistake.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

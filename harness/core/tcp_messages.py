@@ -13,8 +13,6 @@ A *point* names a message by some of its words, so that it can be found again in
     clients/db/any/nth=3                       the third request, whatever it says
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

@@ -8,8 +8,6 @@ attribute, or of the method's result. For example, for an attribute of the type 
 `misfit` accepts {"a", "b"}, and answers "a" with the text "a list of strings".
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Callable, Collection, Iterable, Mapping

@@ -5,8 +5,6 @@ equal. Two values have the same canonical text only if they are equal, so these 
 dictionary keys and as codes of columns.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any

@@ -3,8 +3,6 @@
 A figure is a named value in a verdict's `stats`, which reports show.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

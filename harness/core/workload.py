@@ -5,8 +5,6 @@ the generated load gets a new edition, which `LOAD_EDITION` lists. The propertie
 which of these changes a run's edition includes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -9,8 +9,6 @@ For example, the daemon `db` on n1 logs "lost peer 10.0.0.2" while n2 is killed.
 `Behaviour("log db lost peer #", "kill elsewhere")`.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from bisect import bisect_right

@@ -5,8 +5,6 @@ line information. Such a function has an empty `file`. The `package` of a functi
 that it belongs to, or `OWN_PACKAGE` for the code of the system itself.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import defaultdict

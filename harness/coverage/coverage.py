@@ -4,8 +4,6 @@ A behaviour is an event with the faults that were active; see `behaviour.py`. A 
 that some run should reach; see `goals.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

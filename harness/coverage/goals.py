@@ -7,8 +7,6 @@ A `Condition` holds once its `match` has occurred `count` times, on its `node` o
 logs, `match` is a text. For traces, it has the fields of a record, such as {"event": "install"}.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

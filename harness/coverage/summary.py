@@ -4,8 +4,6 @@ Coverage shows how much the runs have exercised, and so whether more of them are
 `CoverageSummary` counts what the system did, and `Tested` which faults a hunt has tried on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 

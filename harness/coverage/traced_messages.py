@@ -1,7 +1,5 @@
 """Messages between nodes, from the events `message-sent` and `message-received` of their traces."""
 
-from __future__ import annotations
-
 from splitbrain.analysis.node_time import NodeTime
 from splitbrain.analysis.trace_events import event_counts
 from splitbrain.core.evidence import Evidence, Message

@@ -17,8 +17,6 @@ and so is not reported. If they include none, banners cannot be recognised in th
 was also logged at the first start is then shown only if it says that data is absent.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Iterator, Sequence

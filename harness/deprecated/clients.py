@@ -1,7 +1,5 @@
 """Client cores of earlier releases, whose method `exchange` was called `converse`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol, cast
 

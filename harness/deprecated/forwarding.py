@@ -13,8 +13,6 @@ Three tables say what went where:
 Every program imports this module, so it does without `importlib.abc`, which is slow to import.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import sys

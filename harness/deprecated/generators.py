@@ -3,8 +3,6 @@
 All workers are clients now; faults come from schedules.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.generator import Generator
 from splitbrain.generators.base import DONE
 

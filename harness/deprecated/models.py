@@ -1,7 +1,5 @@
 """The methods that the built-in models of registers used to have."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

@@ -9,8 +9,6 @@
 The abbreviated tables list several names in one string, separated by spaces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 _TESTED = "splitbrain.system_under_test"

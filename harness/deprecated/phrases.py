@@ -3,8 +3,6 @@
 These phrases are those of 0.9.0 and before, and do not change with today's wording.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.verdict import Anomaly, OutageScope
 
 

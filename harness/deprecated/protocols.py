@@ -3,8 +3,6 @@
 Classes may still inherit from them, and `isinstance` still says whether a plug-in has the members.
 """
 
-from __future__ import annotations
-
 import types
 from functools import cache
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable

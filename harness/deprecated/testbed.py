@@ -1,7 +1,5 @@
 """The testbed as nemeses written for earlier releases know it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 

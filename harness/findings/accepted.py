@@ -12,8 +12,6 @@ of the included databases. The entry for a finding of a sweep has its test as `s
 trials as `signatures`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ findings, and the field `stored` of each has the paths of its runs, by seed. A n
 latest finding whose run still exists, and from there to the result of shrinking that run, if any.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

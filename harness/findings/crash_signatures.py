@@ -5,8 +5,6 @@ down is reported twice, by the checkers `logs` and `recovery`. With different si
 would count two findings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ That command runs each plan again, to see whether the bug is fixed. Each finding
 with the fields "checker", "anomaly" and "plan", and beside them those of `_Details`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -17,8 +17,6 @@ one only if all of this holds:
   an outage of the cluster only if at least half of the nodes logged the message.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -10,8 +10,6 @@ A `Failure` is a pair of a checker and the name of an anomaly. It is not to be c
 A run that is unknown without such an error gets an `UnknownReason`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

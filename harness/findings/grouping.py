@@ -19,8 +19,6 @@ may be wrong, and users should not see one bug as two. So reports show findings 
 their triggers as *variants* of one entry, until experiments have confirmed different triggers.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter

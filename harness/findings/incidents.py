@@ -17,8 +17,6 @@ The suspects of an anomaly are the faults that may have caused it; the prime sus
 likeliest. Only crashes have a signature, so the code tests for a signature to recognise a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import mode

@@ -30,8 +30,6 @@ Four other comparisons deliberately differ from `is_same_finding`:
   `find_recurring_symptom`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from typing import NamedTuple, Protocol

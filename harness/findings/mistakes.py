@@ -3,8 +3,6 @@
 These are no errors: the file may have entries for other systems, and anomalies of users' checkers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from difflib import get_close_matches

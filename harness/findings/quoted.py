@@ -1,7 +1,5 @@
 """Finds the anomaly that a finding quotes in its stored run, so that all reports show the same."""
 
-from __future__ import annotations
-
 from splitbrain.analysis.suspects import earliest
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Failure, found_anomalies

@@ -1,7 +1,5 @@
 """What shrinking returns to a hunt: the smallest run of a finding that it could find."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -20,8 +20,6 @@ The proof of an anomaly is the operations that it lists. Its suspects are the fa
 caused it, the likeliest first. A node is away while it is cut off, paused or stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 

@@ -4,8 +4,6 @@ Each function is imported on first use: reading a history needs no writer. Reade
 MalformedHistoryError for invalid content; it names the file and the line.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Converts the cells of tables: values, types of events, and times in many notations."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

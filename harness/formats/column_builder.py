@@ -8,8 +8,6 @@ of column: `add` appends a block, and `build` returns the result. Most columns a
 dataclasses of arrays, so their builders use a `TableBuilder` in turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Protocol

@@ -11,8 +11,6 @@ EDN is Clojure's data notation. A form is the text of one value, with any prefix
 finds where each form ends. The prefix `#_` discards the next form, and `^` makes it metadata.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NoReturn
 

@@ -26,8 +26,6 @@ There are two parsers. `_parse_regular` is fast, and gives up at escapes, tags, 
 `_parse_until` handles everything.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

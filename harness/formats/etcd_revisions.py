@@ -5,8 +5,6 @@ reports it. A range is etcd's read. A key may be attached to a lease, and is del
 is revoked.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field

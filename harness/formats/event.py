@@ -1,7 +1,5 @@
 """An event of a history that another tool has written, independent of the file format."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ events, and its type depends on the values, so that most need no Python object:
     ObjectColumn       anything else, as Python objects
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import compress

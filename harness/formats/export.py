@@ -13,8 +13,6 @@ Knossos judge it as splitbrain does:
 - Deletes become writes of null, and increments and decrements become additions.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping

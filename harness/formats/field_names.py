@@ -10,8 +10,6 @@ An *event* is the invocation or the completion of an operation. Files come in tw
 Such renaming is a guess, so `ReaderState` collects what was renamed or ignored, to tell the user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

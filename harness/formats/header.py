@@ -8,8 +8,6 @@ writes are artificial operations at the start of an exported history that write 
 removed when the file is read again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import count

@@ -13,8 +13,6 @@ a serial number under which `Labels` stores the ignored fields:
     in `Labels`         "0": {"account": 7}
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -13,8 +13,6 @@ After `assign`, a consumer may begin at any offset, and must continue from there
 it shares its logs with a consumer group, so each poll may begin anywhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count

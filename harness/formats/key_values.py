@@ -16,8 +16,6 @@ So each value is split over three arrays in a way that can be undone:
 `value` restores the original. If the pairs do have keys, `key` and `without_keys` separate them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -13,8 +13,6 @@ In tests/formats, test_quick_route.py, test_similar_lines.py and test_ordinary_f
 two on generated files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from importlib import import_module

@@ -15,8 +15,6 @@ A micro-operation is one read or write within a transaction. `similar_lines.py` 
 kinds to build columns.
 """
 
-from __future__ import annotations
-
 import io
 import itertools
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reads a text file line by line, with limits that apply before anything is parsed."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The names that files give to the operations that checkers know."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 FINAL_READ_FIELD = "final?"

@@ -16,8 +16,6 @@ Files from other tools need some further steps:
 - Jepsen writes the values of independent keys as pairs [key value]. These are split.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ A parser only says "invalid character" about a Markdown fence, a comment or an o
 The file is searched for those after it has been refused, so reading a good file costs nothing more.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -3,8 +3,6 @@
 A history of logs has more entries in them than all its other values together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import cast

@@ -9,8 +9,6 @@ values are needed later, the files are read again, with `Labels` that link each 
 values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace

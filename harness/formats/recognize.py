@@ -1,7 +1,5 @@
 """Recognises the format of a history by the file's name or its content."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from itertools import islice

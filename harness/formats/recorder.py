@@ -10,8 +10,6 @@
 It needs the standard library alone: copy this file to where splitbrain is not installed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

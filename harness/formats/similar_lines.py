@@ -16,8 +16,6 @@ The exact reader is the slow, general parser of a format. It reads the "odd" lin
 method does not work, and whole blocks that have too many of them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, compress, repeat

@@ -1,7 +1,5 @@
 """Opens the source of a history: a file, a compressed file, or standard input."""
 
-from __future__ import annotations
-
 import bz2
 import codecs
 import gzip

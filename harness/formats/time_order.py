@@ -1,7 +1,5 @@
 """Merges the logs of several clients into one history, ordered by the times of their events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -5,8 +5,6 @@ This is the notation of Elle, Jepsen's checker of transactions. In EDN the names
 arrive here with a leading colon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain

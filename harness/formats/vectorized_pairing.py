@@ -18,8 +18,6 @@ file is then left to `Pairing`. When `Pairing` learns a new special case, it is 
 that case here and raise the error.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from operator import is_not
 from pathlib import Path

@@ -8,8 +8,6 @@ from then on. The former is an `Invocation`, a `Pending` (wait, and ask again), 
 `update` likewise returns the generator to use after an event, which is a completed operation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Self
 

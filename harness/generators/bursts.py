@@ -10,8 +10,6 @@ For example, three workers would start at 10, 20 and 30 ms. If the second joins 
 start at 10, 10 and 30 ms.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.generator import Context

@@ -5,8 +5,6 @@ answer is an `Invocation` to perform, `Pending` if there is none yet, or None if
 exhausted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

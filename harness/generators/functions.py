@@ -8,8 +8,6 @@ The base classes handle *events*, which are completed operations. `Steady` ignor
 passes them on to the inner generator, which is its first field, `generator`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from splitbrain.core.errors import ContractError

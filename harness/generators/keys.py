@@ -13,8 +13,6 @@ A generator never changes: `step` and `update` return its next state. Both run f
 so they avoid calls of helpers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

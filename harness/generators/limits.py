@@ -1,7 +1,5 @@
 """Generators that end early: after a number of operations, a time, or a success."""
 
-from __future__ import annotations
-
 from splitbrain.core.generator import Context, Event, Generator, Invocation, Pending
 from splitbrain.core.operation import Outcome
 from splitbrain.generators.base import DONE, Step, Wrapper

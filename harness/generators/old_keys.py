@@ -10,8 +10,6 @@ Each length of rest has a short queue, so memory grows with the logarithm of the
 keys never return: final reads can tell a lost write from a stale read only if nothing replaced it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 

@@ -9,8 +9,6 @@ no event loop, so the simulator repeats it exactly. Unlike other generators, thi
 only once.
 """
 
-from __future__ import annotations
-
 import inspect
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Replays planned operations: each worker performs its own, at their times."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from splitbrain.core.generator import PENDING, Context, Generator, Invocation

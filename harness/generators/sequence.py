@@ -1,7 +1,5 @@
 """Operations and generators in sequence: once, in order, repeated, and with barriers."""
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation

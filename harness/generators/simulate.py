@@ -4,8 +4,6 @@ Equal arguments give equal histories. A function decides the outcome and the lat
 operation; `perfect`, `quick`, `all_unknown` and `mixed` are predefined.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ A free worker calls a generator's `step`, and gets an operation (`Invocation`), 
 (`Pending`), or None at the end. A generator never changes, so `step` also returns its next state.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.errors import UsageError

@@ -8,8 +8,6 @@ operation, `PENDING` if this worker has to wait, or None if no worker will get a
 the generator that has no operations left.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from typing import TYPE_CHECKING
 

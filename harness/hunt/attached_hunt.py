@@ -4,8 +4,6 @@ An attached service is already running, and cannot be reinstalled between runs. 
 no damage behind, and no run may be confused by the data of an earlier one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from splitbrain import catalog

@@ -12,8 +12,6 @@ A *behaviour* is an event together with the faults that were active. For example
     run 7        starts from the beginning again, and may save another branch.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Only the first few failing runs of each kind are stored: the others can be repea
 A simulated run writes no files, so storing one means executing it a second time.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

@@ -10,8 +10,6 @@ is forgotten. If neither has happened after three, the outage stays open, and th
 `Rule.OPEN_OUTAGE` has these numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Iterator, Mapping
 from dataclasses import dataclass, field
 

@@ -24,8 +24,6 @@ A finding's `example` is the failure that is shrunk; it has a `path` only if its
 Afterwards the finding has either the result in `shrink_result`, or a reason in `why_not_shrunk`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

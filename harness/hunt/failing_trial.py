@@ -9,8 +9,6 @@ run that seem to have one cause, each as a `Symptom`. Shrinking performs many ru
 fail in another way are returned as `other_failures`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory

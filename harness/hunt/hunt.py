@@ -23,8 +23,6 @@ Any of these attributes ends a hunt before its time:
     unfit_service  The system was already running (`--attach`), and has not recovered from a run.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The plans of a hunt: one for each workload, and its variant for each seed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 

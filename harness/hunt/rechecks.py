@@ -4,8 +4,6 @@ An earlier hunt has left a file for each finding, with a plan that showed it. `r
 plan again. This module gives it a share of the hunt's time, and counts its runs as the hunt's own.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from splitbrain import catalog

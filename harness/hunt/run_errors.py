@@ -13,8 +13,6 @@ includes a daemon that did not start. A trial's `failures` and `incidents` are w
 into findings.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Each warning gets a name, which decides its place in the hunt's report. Usually 
 the rule that gave it. The others are named by the module that writes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Performs the runs of a search, in this process or in others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A `Search` chooses the plans and decides what becomes of failures. A `Runner` performs the runs.
 """
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections import Counter

@@ -4,8 +4,6 @@ Each value is drawn from a random stream of its own, so that drawing one more, o
 not change the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

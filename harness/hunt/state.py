@@ -6,8 +6,6 @@ finding needs.
 `hunt.py` imports those modules, so they depend on this protocol instead of on the class.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path

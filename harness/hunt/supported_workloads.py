@@ -1,7 +1,5 @@
 """The workloads that a system supports on a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain import catalog

@@ -18,8 +18,6 @@ What a trial does depends on these properties of its kind of cluster:
 - `keeps_hosts`: the nodes are embedded hosts, which a worker reuses for its later runs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

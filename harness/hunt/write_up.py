@@ -18,8 +18,6 @@ A finding groups many failing runs. These attributes of `Finding` single one out
 Nothing is written for a finding that the user has accepted, or for an error of the harness itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace

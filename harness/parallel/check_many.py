@@ -4,8 +4,6 @@ Several files may also be one history, with a log for each client. Checked separ
 show false anomalies, such as reads of values that nobody wrote. So such files are merged.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

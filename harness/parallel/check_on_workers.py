@@ -1,7 +1,5 @@
 """Checks many paths in parallel, in processes or on Dask workers."""
 
-from __future__ import annotations
-
 import glob
 import shutil
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ Both widen the windows of races while the other scenarios play. Neither is added
 with a kind of fault that must not overlap others (`runs_alone`).
 """
 
-from __future__ import annotations
-
 from splitbrain.core.scenario import Scenario
 from splitbrain.planner.drafter import Drafter
 from splitbrain.planner.run_context import RunContext

@@ -29,8 +29,6 @@ other nodes.
 other nodes have not reacted yet, and `SOME_REQUESTS` is long enough for each node to get requests.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

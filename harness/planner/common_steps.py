@@ -8,8 +8,6 @@ A `FaultKind` is one nemesis for one role, and its `effect` labels the worst tha
 `CRASH`. `writer.sleep` takes a range of seconds, from which it draws the length of the sleep.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.effects import Effect
 from splitbrain.core.scenario import AwaitFailover, AwaitRecovery, AwaitWrites
 from splitbrain.planner.fault_kinds import (

@@ -10,8 +10,6 @@ that misses writes and catches up, a failover, and a restart. Each is a scenario
 a refused command leaves the others in.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -13,8 +13,6 @@ latest surveys. Without a majority, the hunt plans as for an elected leader, whi
 situations.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from enum import StrEnum

@@ -6,8 +6,6 @@ also counts how often each situation and kind has been tried, because the caller
 overdue ones next.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping
 

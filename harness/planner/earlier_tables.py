@@ -1,7 +1,5 @@
 """Reads the table of situations of release 0.4.0, whose keys were the labels of its reports."""
 
-from __future__ import annotations
-
 from splitbrain.planner.fault_kinds import ALL, FOLLOWER, LEADER, ONLY_NODE, UNAIMED
 from splitbrain.planner.situations import Situation, State
 

@@ -11,8 +11,6 @@ This module chooses a `Situation`: an effect, whom it hits, and their state. It 
 can be aimed and takes hold at once, such as `kill` for a crash. The `Drafter` writes the steps.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ The store keeps this for the next hunt. A *survey* finds out how a system is org
 whether it has a fixed leader, and its result is a `Design`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Iterable, Sequence

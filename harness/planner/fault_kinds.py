@@ -11,8 +11,6 @@ that label is what the planner compares. `draw_fault_for(FOLLOWER, rng)` draws a
 follower.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -14,8 +14,6 @@ A recording and a trial are ordinary runs of the hunt, and their failures are it
 planner learns nothing from them, since their times and faults are not those of its own runs.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter, deque

@@ -10,8 +10,6 @@ from the start. The bytes planned here are an upper limit: `controller/fill_room
 what the hosts have room for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 *Usual* means as the user configured the hunt, before a run varies anything.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

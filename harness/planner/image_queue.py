@@ -6,8 +6,6 @@ recovery bound. So only the first suspect with each *signature* gets one, and a 
 passes, as it does when the screening has met a slow machine.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

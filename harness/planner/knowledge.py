@@ -7,8 +7,6 @@ A *kind* is a nemesis for the nodes of one role. A *survey* takes each node down
 role's *design*, such as an elected leader. The role None stands for a system without roles.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -11,8 +11,6 @@ The answers combine four sources:
 The role None stands for a system without roles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 

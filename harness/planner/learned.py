@@ -5,8 +5,6 @@ Hunts observe all three, and save them as their `Experience`. With these, the fa
 can hit the right files and nodes, and last long enough.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from statistics import median

@@ -6,8 +6,6 @@ The plan comes with drawn values. They are fitted to the system's failover time,
 `hunt.fixed` names the fields of the plan that are not to be varied.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain.core.run import Plan

@@ -11,8 +11,6 @@ node at a file operation. `SILENCING_EFFECTS` are crashes, pauses and partitions
 `PRODUCTIVE_EFFECTS` add disk faults and power cuts: all these often find a bug alone.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Sequence
 

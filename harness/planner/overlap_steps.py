@@ -9,8 +9,6 @@ drawn. `let_react` keeps a fault for as long as the system needs to react to it.
 enough for each node to get requests, and `INSTANT` is one below most timeouts.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.fault import restrict_to_role
 from splitbrain.core.scenario import Heal, Sleep
 from splitbrain.core.value import Value

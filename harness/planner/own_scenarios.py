@@ -1,7 +1,5 @@
 """The scenarios that a system adds to its hunts with `System.hunt_scenarios`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

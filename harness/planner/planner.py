@@ -25,8 +25,6 @@ whether one leads. *Usual* means as the user configured the hunt, before a run v
 `__init__.py` has a map of the modules, and lists the ways in which runs differ.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

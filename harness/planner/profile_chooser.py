@@ -10,8 +10,6 @@ its share of the runs, which the hunt's `weights` set. The substitutes are:
 A *chain* is a scenario in which several leaders fail in a row.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

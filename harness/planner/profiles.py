@@ -9,8 +9,6 @@ lost write. `CATCH_UP_WORKLOADS` have cheap writes, of which a node can miss tho
 run gets one of those for chains or for filling.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

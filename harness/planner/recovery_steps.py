@@ -12,8 +12,6 @@ The steps need not heal every fault: the run heals what is left at the end of ea
 `writer.sleep(a, b)` adds a pause of a random length from a to b seconds.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.fault import restrict_to_role
 from splitbrain.core.scenario import AwaitRecovery, AwaitRejoin, AwaitWrites, Heal
 from splitbrain.planner.common_steps import (

@@ -8,8 +8,6 @@ hunt has made 40 runs with that workload, but only 6 with a power cut, so the po
 failure best. It is avoided, since 4 of 6 is more than `FREQUENT`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field

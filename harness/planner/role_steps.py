@@ -11,8 +11,6 @@ too short for other nodes to react, and `SOME_REQUESTS` is long enough for each 
 requests. `AwaitWrites(count, within_s)` waits until that many more writes succeed, or time is up.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.scenario import AwaitWrites, Heal
 from splitbrain.planner.common_steps import SOME_WRITES, heal_and_await_writes, let_react, silence
 from splitbrain.planner.fault_kinds import (

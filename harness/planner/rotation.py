@@ -17,8 +17,6 @@ without faults. Run numbers continue from earlier hunts in the same store.
 A *profile* says what the clients of a run do, and which faults go with that.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """What is already decided about a run when its scenarios are chosen."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

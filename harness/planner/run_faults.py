@@ -5,8 +5,6 @@ scenarios, and how it may end. It then lets `choose_scenarios` pick enough scena
 `with_scenarios` puts them into the plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

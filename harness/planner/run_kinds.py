@@ -4,8 +4,6 @@
 run avoids so as not to repeat a finding. `ration_kinds` then draws among those that leave damage.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 

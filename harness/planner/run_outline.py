@@ -5,8 +5,6 @@ those that fill the system with data. A run's number first decides its `RunSort`
 adds a workload and the available time, which gives its `RunOutline`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

@@ -8,8 +8,6 @@ A *heavy* load sends at the cluster's full rate. It is costly, so its time shoul
 that a light load rarely reaches. These get the factor `needs_heavy_load`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain.planner.run_context import RunContext

@@ -17,8 +17,6 @@ in some runs, each node is taken away in turn, or all crash so that final reads 
 To *write* a scenario is to generate its steps. The `Drafter` does that, and counts it as a try.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple

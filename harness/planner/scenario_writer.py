@@ -12,8 +12,6 @@ A `StepWriter` holds the situation and the kind of fault to use, and collects th
 are left are healed when the scenario ends. Chains of failovers are written by `chain_writer.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from splitbrain.core.fault import restrict_to_role

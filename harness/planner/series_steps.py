@@ -4,8 +4,6 @@ Each function only appends steps to `writer`, and a run plays them later. `kind`
 fault to test, and `who` says which nodes to hit, such as the leader.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.scenario import (
     AwaitQuorum,
     AwaitRecovery,

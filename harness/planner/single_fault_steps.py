@@ -9,8 +9,6 @@ Given such a target, `inject_and_wait` hits those nodes instead of drawing some 
 only until the fault takes hold, not until it is healed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.core.fault import restrict_to_role

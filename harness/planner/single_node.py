@@ -4,8 +4,6 @@ A hunt reduces some of its runs to one node. The system may then behave differen
 reject admin commands, or not serve clients at all.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from splitbrain.core.verdict import Status

@@ -17,8 +17,6 @@ For example, `Situation(CRASH, LEADER, State.BESIDE, other=CLOCK)` is a crash of
 already has a wrong clock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Nothing here acts on a cluster: a run plays the steps later. For example, callin
 `sleep` and `heal_and_wait` collects the steps `Inject`, `AwaitFault`, `Sleep` and `Heal`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -5,8 +5,6 @@ a fixed primary, shards, or no leader. The hunt then plans only situations that 
 design. A busy machine can spoil a survey, so several of them vote; see `design.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 

@@ -7,8 +7,6 @@ The result has three parts. For example:
 - untested: admin commands, with the code that the user would have to add.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 

@@ -1,7 +1,5 @@
 """Estimates how long things take in a system, and from that the length and timeouts of a load."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ The planner prefers what has been tried least. It takes the counts of earlier ru
 `count_tries`, and calls `Tries.add` for each scenario that it plans for the next run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field

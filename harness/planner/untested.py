@@ -5,8 +5,6 @@
 for every role that it may hit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain import catalog

@@ -8,8 +8,6 @@ and counts the try, which makes its situation less urgent.
 The argument `number` of a random draw only labels it, so that draws from one `rng` are independent.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections.abc import Callable, Iterator, Sequence

@@ -9,8 +9,6 @@ This module starts from the usual plan of the workload, sets what the profile ne
 clients are proposals, which `load_fitting.py` then adjusts.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain import catalog

@@ -10,8 +10,6 @@ There are three groups of numbers:
 A *rule* here is one preference, named in `RULES`. benchmarks/planner.md says how to measure one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Chooses the workload of each run of a hunt, so that each operation gets the same time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

@@ -6,8 +6,6 @@ at once, so it spins forever, in whichever thread collected the garbage, and swa
 Therefore such a task is never freed, not even at exit. Only its sockets are closed.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 from collections.abc import Callable, Collection, Iterator

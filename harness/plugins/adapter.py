@@ -11,8 +11,6 @@ ignored with a warning. A promise is a member that states a guarantee, such as `
 and that checkers get as a fact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Self, cast
 

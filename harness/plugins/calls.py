@@ -9,8 +9,6 @@ Many callers go on after an error, as the fault scheduler must. So each `PluginE
 reported to the current `Supervision`, and the run learns of it whoever catches it.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import itertools

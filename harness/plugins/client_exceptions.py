@@ -4,8 +4,6 @@ The history has only one line for an error, and a run may have the same error a 
 exceptions are of one kind if they have the same type, operation and line in the user's code.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import traceback

@@ -12,8 +12,6 @@ such a debugger is loaded, each check that finds no prompt lets the clock run fo
 The journal keeps real times, because the nodes, their logs and their leases do not stop.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

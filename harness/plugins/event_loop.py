@@ -5,8 +5,6 @@ ends everything that the client began. The loop has a thread and also runs betwe
 libraries send heartbeats and receive pushed messages in background tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading

@@ -12,8 +12,6 @@ the number of each signal to its wakeup descriptor, from which the monitor learn
 "invalid", and it counts the time in which the process was suspended.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import mmap
 import os

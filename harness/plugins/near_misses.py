@@ -4,8 +4,6 @@ Plug-ins may have any further members and facts, so these are only warnings. A n
 resembles a known one that the plug-in does not define itself.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches

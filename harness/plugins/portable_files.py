@@ -3,8 +3,6 @@
 Plans name plug-ins by their paths, so each file keeps its path relative to the working directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 

@@ -10,8 +10,6 @@ A plan holds only names, because it is stored, replayed and sent to other proces
   that is their user's own. It is never stored with a run, since opening a run must execute nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import pickle

@@ -19,8 +19,6 @@ checks which methods exist to learn what a system can do.
 - All others: the user's value applies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace

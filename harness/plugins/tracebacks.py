@@ -9,8 +9,6 @@ The other `..._error_text` functions choose between those two forms. The `..._lo
 return only "mydb.py, line 12".
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys

@@ -6,8 +6,6 @@ wraps the function through which the interpreter issues that warning. Outside of
 the coroutines of libraries, the warning stays as it is.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 import warnings

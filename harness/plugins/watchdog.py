@@ -19,8 +19,6 @@ gets an `OverdueError`.
 All this needs the interpreter lock. `heartbeat.py` handles code that never releases it.
 """
 
-from __future__ import annotations
-
 import contextvars
 import ctypes
 import math

@@ -14,8 +14,6 @@ unchanged, and each run is a separate process.
 pytest loads this package in every session, so the rest of splitbrain is imported only when needed.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Generator, Iterator, Sequence

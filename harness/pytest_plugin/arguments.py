@@ -5,8 +5,6 @@ default. Some options have two spellings, such as `nemesis` and `nemeses`, or `r
 A test checks that these classes agree with the options of the commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from os import PathLike
 from typing import TYPE_CHECKING, Any, TypedDict

@@ -4,8 +4,6 @@ The checker's verdict has one reason for the error, and then one for each call, 
 A report would wrap these like sentences, so they are taken out, and listed above it.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -9,8 +9,6 @@ enters the cluster's network. At that point, a project's own `--cluster` can onl
 searching the text of its conftest.py files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator, Sequence

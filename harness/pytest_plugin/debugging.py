@@ -1,7 +1,5 @@
 """Gives the terminal to a run that is being debugged in pytest."""
 
-from __future__ import annotations
-
 import pdb  # noqa: T100 - this module sets up the debugger
 import sys
 from collections.abc import Iterator

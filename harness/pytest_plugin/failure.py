@@ -4,8 +4,6 @@ pytest would print the test's source, then the explanation, and then all the pro
 Here the explanation comes first. What does not fit is written to a file, so nothing is lost.
 """
 
-from __future__ import annotations
-
 import shutil
 import traceback
 from collections.abc import Collection, Iterator, Sequence

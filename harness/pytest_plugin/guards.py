@@ -14,8 +14,6 @@ notices is *deferred*, until the block is left or else the test's setup, call or
 Like Python's filters, the lists of guards belong to the process, which runs one test at a time.
 """
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator

@@ -3,8 +3,6 @@
 Only this module needs Hypothesis to be installed.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Makes importing splitbrain cheaper in pytest's process, which the first test has to wait for."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import AbstractContextManager, nullcontext
 

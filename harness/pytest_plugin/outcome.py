@@ -10,8 +10,6 @@ at the frame that has caught it, so afterwards we can tell who that was. If it w
 becomes the exception of the report, before pytest applies marks such as `xfail`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from contextlib import nullcontext, suppress
 from functools import partial

@@ -4,8 +4,6 @@ pytest captures the same output, but without times, so it could not be shown bes
 This module only listens: it changes no level of a logger, and passes everything on.
 """
 
-from __future__ import annotations
-
 import inspect
 import logging
 import sys

@@ -4,8 +4,6 @@ Every pytest session on the machine loads this module, so it imports the rest of
 once a test has made a run.
 """
 
-from __future__ import annotations
-
 import inspect
 import linecache
 from collections.abc import Generator, Iterable, Iterator

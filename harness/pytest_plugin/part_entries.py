@@ -1,7 +1,5 @@
 """Divides what a shared cluster's run has shown among the rows of its tests."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

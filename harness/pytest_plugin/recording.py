@@ -1,7 +1,5 @@
 """What one test has done with splitbrain, until it is attached to pytest's report of that test."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The seed is a parameter of the test, so pytest counts, selects and distributes e
 any test. Its id ends with the seed, as in `test_failover[seed=3]` or `test_failover[etcd-seed=3]`.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Mapping, Sequence

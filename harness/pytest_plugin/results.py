@@ -3,8 +3,6 @@
 Their reports are rendered only on demand, which usually means that an assertion has failed.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ and records the result for the report of the suite. An error of the harness fail
 line. A verdict is returned for the test to assert; only the block of `start` asserts it by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace

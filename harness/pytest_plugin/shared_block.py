@@ -1,7 +1,5 @@
 """One cluster that tests share: what they have done with it, and who answers for its verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

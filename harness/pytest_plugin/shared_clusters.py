@@ -12,8 +12,6 @@ This happens in the hook that makes a test's report. Only there is it known how 
 since unittest and subtests raise nothing.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Generator
 from contextlib import ExitStack

@@ -5,8 +5,6 @@ pytest makes one `TestReport` each for the setup, the call and the teardown of a
 it from its workers, which may be on other machines.
 """
 
-from __future__ import annotations
-
 import linecache
 from contextlib import suppress
 from pathlib import Path

@@ -12,8 +12,6 @@ Every pytest session on the machine loads this module, so it imports the rest of
 if there is something to report.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Generator
 from dataclasses import dataclass, field

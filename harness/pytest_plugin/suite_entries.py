@@ -4,8 +4,6 @@ A result holds a whole history, which is too large to keep for every test, or to
 of pytest-xdist.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

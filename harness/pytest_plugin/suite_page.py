@@ -5,8 +5,6 @@ that store. All links are then relative and stay inside, so the folder can be up
 opened anywhere, without a server.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Mapping, Sequence

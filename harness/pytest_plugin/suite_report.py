@@ -3,8 +3,6 @@
 It also writes the *index*, an HTML page that lists the tests.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the store that gets the index of a suite, and retires an outdated index."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from contextlib import suppress
 from pathlib import Path

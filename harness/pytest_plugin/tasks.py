@@ -4,8 +4,6 @@ A traceback does not tell: it begins in the task's coroutine, whether that has c
 or was ended by it. But the task knows, since it logs "exception was never retrieved" in the end.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING, Any
 

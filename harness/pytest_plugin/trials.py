@@ -4,8 +4,6 @@ Hypothesis searches and shrinks with trials, and ends by repeating the smallest 
 That repetition is no trial, and neither is an explicit `@example`.
 """
 
-from __future__ import annotations
-
 import sys
 
 

@@ -1,7 +1,5 @@
 """Keeps track of what a test has begun, so that nothing is forgotten or reaches the next test."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

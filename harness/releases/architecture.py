@@ -1,7 +1,5 @@
 """The processor for which releases are fetched and the box is built. Hosts always run Linux."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

@@ -1,7 +1,5 @@
 """Runs the tools that download or build releases."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

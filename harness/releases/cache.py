@@ -1,7 +1,5 @@
 """Keeps fetched releases in the user's cache."""
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import shutil

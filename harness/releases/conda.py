@@ -3,8 +3,6 @@
 The library py-rattler resolves and installs the packages, so conda itself is not needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Tells whether this machine's distribution has a program, so that no release is needed."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from splitbrain.core.errors import SetupError

@@ -1,7 +1,5 @@
 """Releases that are built from source by Go."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Mapping, Sequence

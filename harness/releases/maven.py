@@ -1,7 +1,5 @@
 """Releases of Java programs from Maven Central, with all libraries that they need."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

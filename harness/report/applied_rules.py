@@ -1,7 +1,5 @@
 """Names the rules that applied to a result or to many runs, for all reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.core.rules import AppliedRule

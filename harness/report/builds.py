@@ -1,7 +1,5 @@
 """The table of builds: which one each node was asked to run, when, and what it then ran."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from splitbrain.core.builds import BuildEvidence

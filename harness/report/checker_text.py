@@ -5,8 +5,6 @@ report shows only `MEASUREMENTS`, and the HTML page shows `FIGURES_FOR_ALL`, whi
 that all readers can understand.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ KeyError ...", and omits that the writes were never read. A reason is recognised
 its text, which contains that of the error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

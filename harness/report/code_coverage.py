@@ -1,7 +1,5 @@
 """Says which of the system's code a hunt has brought to run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain.coverage.code_summary import CodeSummary, ListedFunction

@@ -1,7 +1,5 @@
 """The commands that reports tell people to type; each can be pasted into a shell."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

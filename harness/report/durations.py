@@ -1,7 +1,5 @@
 """Formatting of durations for people."""
 
-from __future__ import annotations
-
 NS_PER_MS = 1_000_000
 NS_PER_S = 1_000_000_000
 MINUTE_S = 60

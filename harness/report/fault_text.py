@@ -1,7 +1,5 @@
 """What all reports say about each fault: its nodes, start, duration and final state."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple

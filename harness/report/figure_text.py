@@ -10,8 +10,6 @@ A figure is an entry of a verdict's `stats`. It may be any JSON value:
 A collection that is too long or too deep is never cut in the middle: the rest is counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """The findings of a hunt in words. The terminal, the page and the files for CI share them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Foreign text comes from the system under test or from a file. It may be huge, or
 characters, so it is escaped and shortened. Widths are in cells, the columns of a terminal.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import textwrap

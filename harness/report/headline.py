@@ -1,7 +1,5 @@
 """The beginning of a report: the reasons for the verdict, and the parameters of the run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Renders HTML templates with all values escaped and a strict content security policy."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import pickle

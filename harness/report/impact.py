@@ -4,8 +4,6 @@ The impact of a fault is what it cost the clients, in failed requests, outage an
 measured for several periods, of which "during" is that of the fault itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A plan does not record who chose a setting. The title of a report leaves these out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 IMPLIED_SETTINGS: Mapping[str, Collection[str]] = {

@@ -1,7 +1,5 @@
 """Describes the known findings of the included databases, in the reports of runs and of hunts."""
 
-from __future__ import annotations
-
 from splitbrain.core.run import MatchedFinding
 
 _NATURES = {"documented": "documented behaviour", "defect": "a defect"}

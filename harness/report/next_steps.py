@@ -1,7 +1,5 @@
 """What a report tells its reader to do next: commands, and for an unknown run what to change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path

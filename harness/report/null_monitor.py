@@ -1,7 +1,5 @@
 """A monitor without output, for callers that show the result themselves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from splitbrain.core.run import Monitor, Plan, Progress

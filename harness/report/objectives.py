@@ -1,7 +1,5 @@
 """Objectives as text: each limit with the value that was measured for it, met or not."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """Formats operations in a few words, and counts them by outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

@@ -3,8 +3,6 @@
 An event is the invocation or the completion of an operation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 

@@ -4,8 +4,6 @@ When a history is not linearizable, the checker reports the longest order of ope
 it could still explain. Each is drawn as a bar, with a mark where it may have taken effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from splitbrain.core.verdict import LegalOrder

@@ -1,7 +1,5 @@
 """Writes to consoles and files, and reports closed pipes and write errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -6,8 +6,6 @@ A series of seeds, also called a campaign, is one plan that is run with many see
 summary are turned into an `Overview`, so that one layout serves both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Formats proof other than operations, such as trace records, for lines and diagrams."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

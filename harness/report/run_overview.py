@@ -1,7 +1,5 @@
 """What the top of a run's report says, before the terminal or the page lays it out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain.core.facts import Facts

@@ -4,8 +4,6 @@ Such text may contain escape codes, line breaks, marks that change the writing d
 that are not text. All of it is displayed in escaped form (`\x1b`, `\n`, `\u202e`).
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

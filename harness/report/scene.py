@@ -1,7 +1,5 @@
 """The run around an anomaly, as the terminal and the page need it to show that anomaly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

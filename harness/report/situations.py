@@ -4,8 +4,6 @@ A situation is a combination that a hunt tries to test: a fault's effect, the ki
 hit, and that node's state. A grid is a table of how often each occurred, as rows of strings.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

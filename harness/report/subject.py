@@ -4,8 +4,6 @@ That anomaly is called the subject. Shrinking stores with its result which anoma
 which faults that anomaly needs.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, found_anomalies

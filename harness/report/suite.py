@@ -5,8 +5,6 @@ agree: a test may expect an anomaly, or fail after a valid run. Reports therefor
 The texts here quote tests and systems, so they need escaping.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 

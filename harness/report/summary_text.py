@@ -4,8 +4,6 @@ A series of seeds, or campaign, is one plan that is run with many seeds. A behav
 kind of event that a run showed, and a goal is a state that runs are meant to reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain.core.verdict import Status

@@ -1,7 +1,5 @@
 """The result of a sweep in words, for the terminal, JUnit and the report of a suite."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

@@ -10,8 +10,6 @@ columns, each gap gets a minimum of 3 plus its share of the other 13: the events
 0, 4, 9 and 22.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ anomaly names 3, a list of 1 to 9 may become […, 3, …, 8, 9].
 Widths are in *cells* of the terminal. `Glyphs` has the arrows, and escapes and cuts texts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 

@@ -5,8 +5,6 @@ be the reason for the verdict, which reports print anyway. Such warnings are lef
 nothing is said twice. Lengths are in cells, which are the columns of a terminal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.core.run import RunResult

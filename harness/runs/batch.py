@@ -4,8 +4,6 @@ A command with workers installs its own start function with `starting_batches_wi
 each run is performed in this process, at the moment when its result is requested.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The program of a client process: it creates the clients of a system that it looks up by name."""
 
-from __future__ import annotations
-
 import sys
 from socket import socket
 

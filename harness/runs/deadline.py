@@ -14,8 +14,6 @@ When the time is up, a run of a hunt first waits for the system to recover. A ca
 not. After Ctrl-C, the user's own code for healing faults gets less time too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

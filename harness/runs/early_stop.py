@@ -8,8 +8,6 @@ A hunt with `--fail-fast` uses the same stream, through `end_load_at_violation`.
 their load early. They still make the final reads, which tell a lost write from a stale read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING

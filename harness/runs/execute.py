@@ -4,8 +4,6 @@ A run always ends with a result: errors of the harness are its `failure`, and th
 journal are checked in any case.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable, Sequence

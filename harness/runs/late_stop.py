@@ -6,8 +6,6 @@ serves, or until the outage is long enough for `verdicts.undecided` to report it
 be healed, so the whole wait has a limit too.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

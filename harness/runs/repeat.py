@@ -4,8 +4,6 @@ Runs are compared by their trace hash, a fingerprint of what happened. Only runs
 in an emulated machine have one.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace

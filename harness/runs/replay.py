@@ -4,8 +4,6 @@ A run in the simulator or in an emulated machine has a *trace hash*, a fingerpri
 in it. Two runs with equal hashes are identical. Runs in real time have none.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path
 

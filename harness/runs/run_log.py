@@ -1,7 +1,5 @@
 """The harness's own log of a run, and progress messages of clusters."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Iterator

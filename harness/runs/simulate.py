@@ -3,8 +3,6 @@
 Equal plans give equal results, down to the last byte of the journal and of every trace.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from contextlib import nullcontext

@@ -16,8 +16,6 @@ The pacer and the checker both use this module. So the periods in which a run wa
 are the same as those in which the checker later demands one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, product

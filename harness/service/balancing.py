@@ -15,8 +15,6 @@ must answer for that key. They need not be the same three, because a failover ma
 the pool. If several pools apply, the largest counts.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

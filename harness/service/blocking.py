@@ -1,7 +1,5 @@
 """Tells under which faults even a correct system may serve nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import product
 

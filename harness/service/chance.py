@@ -11,8 +11,6 @@ test. After 8 answers and no failure, two failures in a row have the chance 1/10
 0.02. After 4 answers and 4 failures it is 5/10 * 6/11, or about 0.27.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

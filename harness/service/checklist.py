@@ -34,8 +34,6 @@ For example, say that writes at n2 have only failed since healing, and the bound
 Branches that ask `legacy_outages` concern only the plans of older releases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property

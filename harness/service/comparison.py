@@ -22,8 +22,6 @@ For example, none of 300 writes failed before the faults. Then a sample of 200 w
 What fails completely is the business of `checklist.py`, which needs only a few attempts for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -21,8 +21,6 @@ has failed. `is_final` marks both. A system `is_unsettled_but_serving` if it ans
 but has itself reported that it is not settled. That admission removes several doubts.
 """
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

@@ -12,8 +12,6 @@ daemon that exited, and what an error says.
 The first row of `EXEMPTIONS` that fits an outage applies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import NamedTuple

@@ -23,8 +23,6 @@ The pacer, the retries and the checker all use this module, so that a run waits 
 condition that the checker tests later.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

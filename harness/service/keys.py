@@ -17,8 +17,6 @@ masks, such as `is_final` for the final phase and `node_masks[node]` for the cli
 `Outage` is a series of failures with no answer between them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

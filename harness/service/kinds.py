@@ -14,8 +14,6 @@ A client that has returned `Ok(applied=False)` evidently tells refusals from err
 outcomes count in all three cases, unless the operation takes a lock.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.operation import Function
 from splitbrain.core.rules import Rule
 

@@ -14,8 +14,6 @@ difference. None applies to a new plan, so a reader of today's rules can skip ev
 these two modules.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from splitbrain.core.evidence import LEAVE_OPERATION

@@ -1,7 +1,5 @@
 """How outages are judged in runs without retries. `legacy` explains which runs those are."""
 
-from __future__ import annotations
-
 from splitbrain.service.legacy import lacks_retries
 from splitbrain.service.model import Outage, Service
 

@@ -13,8 +13,6 @@ to the checklist of what must work again after healing.
 The final phase then asks for that very lock until it is granted or the recovery bound has passed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -17,8 +17,6 @@ fail from 6 s until one succeeds at 30 s, their outage consists of the failures 
 counts from that healing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, cached_property

@@ -12,8 +12,6 @@ For example, n1 is down, and no write had failed before the faults:
   that are served. From then on, no refused write counts as a new failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from splitbrain.core.journal import Complete

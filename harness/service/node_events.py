@@ -5,8 +5,6 @@ are exempt from that, and the events that may explain an outage. It reads a `Ser
 the evidence of a finished run, with its faults and history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import cached_property
 

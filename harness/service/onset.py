@@ -13,8 +13,6 @@ A *step* is a position before which one share of the operations fails, and after
 All likelihoods here are natural logarithms.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 

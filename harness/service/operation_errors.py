@@ -1,7 +1,5 @@
 """The errors of operations: which is the most frequent, and where no fault can explain one."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error

@@ -15,8 +15,6 @@ the load has not used since then.
 Variables such as `is_kind` are masks, with one element for each row of the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -11,8 +11,6 @@ A sign only extends the wait, and never makes a checker pass. It is therefore sa
 signs too: at worst, a run that lost data is reported as unknown instead of invalid.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Finds the operations that mostly raise an exception, although no fault explains it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from splitbrain.analysis.error_counts import ERROR_SHOWN, find_top_error

@@ -1,7 +1,5 @@
 """Counts the written keys that the final reads had no time for."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans

@@ -12,8 +12,6 @@ The final phase follows the healing of all faults, and has four stages:
 Each field is stored as a fact of the same name, so renaming one would break stored runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

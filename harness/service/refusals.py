@@ -22,8 +22,6 @@ For an undeclared kind, `writes`, `takes`, `removes` and `may_be_refused` are al
 cannot be proper answers, and `shows_service` the replies that a stuck system would not give.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans

@@ -12,8 +12,6 @@ nodes answer something. The count is then taken for each key, and is 1.
 Sets of operations are masks over the history, or arrays of its rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import cache
 

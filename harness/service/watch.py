@@ -21,8 +21,6 @@ request says nothing about the present. For example:
     index 44: the read succeeds      counts in `_since_step` and `successes_during_faults`
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

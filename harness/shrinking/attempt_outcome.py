@@ -11,8 +11,6 @@ several names, so a *similar* symptom counts too.
 An *incident* is a group of a run's anomalies that seem to have one cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each finished run becomes an `Attempt`, which says whether it showed the finding.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

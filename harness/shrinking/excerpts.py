@@ -13,8 +13,6 @@ A scenario's `when` is "throughout" if it runs beside the others, "in-turn" if i
 previous one while there is time, and "last" if it runs even after the time limit.
 """
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence

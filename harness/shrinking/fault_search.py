@@ -16,8 +16,6 @@ then a partition, and a kill during that partition, just before the anomaly. All
 candidate has these two. If it fails, the kill alone and the partition alone are tried next.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ An oracle answers this question for `Shrinker` by running the plan once, which i
 whose runs repeat exactly. The target is the name of that anomaly and of its checker.
 """
 
-from __future__ import annotations
-
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence

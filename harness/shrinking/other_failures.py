@@ -1,7 +1,5 @@
 """Keeps the runs in which a candidate fails in another way, since they show a second finding."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -13,8 +13,6 @@ A place is a source line, whose name ends with " in FUNCTION", or a system call.
 that of the smallest run that has failed so far. A rival is a set of places that may replace it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 Places = tuple[str, ...]

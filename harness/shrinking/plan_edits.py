@@ -5,8 +5,6 @@ Times are seconds since the main phase began.
 A worker is a client thread. With N nodes, worker w begins at the node with the index w % N.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Lists what may have caused a finding in one run: faults, paused threads and triggers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.analysis.suspects import described, earliest, suspects_of

@@ -5,8 +5,6 @@ file is meant to be committed, paths in the plan become relative to it (`_Paths`
 read from the environment (`_Passwords`).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import textwrap

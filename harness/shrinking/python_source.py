@@ -3,8 +3,6 @@
 Text from a run only ever becomes a string literal, so it cannot add code.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ smallest failing run is copied to the store, and so are runs that show another f
 run is stored with its `Needs`: its faults, and how often runs failed with and without them.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable, Sequence

@@ -9,8 +9,6 @@ For example, a plan failed in 4 of 4 runs. If the bug is still there, the next t
 with the probability 1/6 * 2/7 * 3/8 = 0.018. That is below `MISS_CHANCE`, so three are enough.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -10,8 +10,6 @@ that says how soon something periodic happens, such as the number of entries bet
 worker is a client thread; with N nodes, worker w begins at the node with the index w % N.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ The *oracle* answers whether a plan still fails with the *target*, the checker a
 preserved. It also counts the runs, and ends the search when a limit is reached.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A run does not count if a required fault was missed. If it did not show the find
 have reached its situations, completed its steps and got a verdict.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan, RunResult

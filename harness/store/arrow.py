@@ -18,8 +18,6 @@ index -1 for null instead. For example:
     "a", null, "a"  CodedColumn      items [0, -1, 0], dictionary ('"a"',)
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, NoReturn
 

@@ -1,7 +1,5 @@
 """The dumps of replicas on disk. Long ones stay encoded, in a mapped temporary file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path

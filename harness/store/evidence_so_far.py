@@ -1,7 +1,5 @@
 """The evidence of a run that is still going on, without reading its whole journal each time."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from functools import partial
 

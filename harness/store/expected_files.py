@@ -1,7 +1,5 @@
 """Finds evidence files of a run that are missing or were cut, without reading the whole run."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ The file contains the length and checksum of its journal. If they do not match, 
 file because the run died, the history is read from the journal.
 """
 
-from __future__ import annotations
-
 import mmap
 import secrets
 import zlib

@@ -5,8 +5,6 @@ without a system call. Space is allocated before it is used, so that a full disk
 instead of a signal.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import threading

@@ -1,7 +1,5 @@
 """Logs on disk. Of a long one only the end is in memory, and the whole is read piece by piece."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Iterator

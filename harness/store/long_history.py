@@ -1,7 +1,5 @@
 """Joins the parts of a history; the columns of a long one are mapped from a temporary file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import chain
 from pathlib import Path

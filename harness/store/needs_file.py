@@ -1,7 +1,5 @@
 """The file in a shrunk run that says which faults its finding needs, and what was shrunk."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

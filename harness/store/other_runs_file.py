@@ -1,7 +1,5 @@
 """The file in a failing run that says what other runs of its hunt or experiment have logged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

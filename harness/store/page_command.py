@@ -4,8 +4,6 @@ Workers perform many runs in temporary directories, and write their pages there.
 again would mean reading the whole run, so only the path in its command is replaced.
 """
 
-from __future__ import annotations
-
 import html
 import os
 import re

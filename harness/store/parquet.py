@@ -4,8 +4,6 @@ The sizes that a file declares are checked before it is decompressed, and each d
 decompressed once, however many rows hold it: 8 KB can expand to gigabytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import chain

@@ -4,8 +4,6 @@ A place is a location in the system's compiled code at which a thread can be pau
 stored with each run. The counts of pauses are shared by all hunts of a system in a store.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 from collections import Counter

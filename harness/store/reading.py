@@ -3,8 +3,6 @@
 Only regular files are read, and only JSON of limited depth is accepted.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A run ends before its test does, so this is no evidence of the run, and no verdi
 It is appended to a file in the run's directory, one line for each report of a test.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Literal

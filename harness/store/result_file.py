@@ -1,7 +1,5 @@
 """result.json: how a run ended, and how it was judged."""
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.errors import UsageError

@@ -6,8 +6,6 @@ archive, so each archive is unpacked only once. Archives come from other people:
 are written, within limits, and the run is not sealed as one of this user's own (see `seal.py`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import lzma
 import tempfile

@@ -1,7 +1,5 @@
 """Copies runs: as plain values from the workers that executed them, and between stores."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Mapping

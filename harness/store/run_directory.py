@@ -8,8 +8,6 @@
 Nothing in it is code, and reading it imports nothing that it names.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import fcntl

@@ -6,8 +6,6 @@ which no run contains: HMAC-SHA256 over the plan and the path of the run. A run 
 unpacked beside files that its plan names, counts as foreign.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 import os

@@ -3,8 +3,6 @@
 A dictionary stores a string once for all rows that hold it, but checkers process it for each row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ Fields have defaults, since the summaries of earlier releases lack some of them.
 A *campaign* runs one plan with a series of seeds.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -5,8 +5,6 @@ point. It has several *tries* if it has failed or has missed its point. Failed t
 neighbouring points form one *finding*. All texts quote tests and systems, so they need escaping.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -7,8 +7,6 @@ are missing. Each further line is one record in JSON. `read_trace` divides the l
 and notes which events each block has, so that a search for rare events can skip most blocks.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from array import array

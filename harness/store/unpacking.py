@@ -1,7 +1,5 @@
 """Unpacks archives that come from nodes or from other people: only files, and only so much."""
 
-from __future__ import annotations
-
 import tarfile
 from io import BufferedIOBase
 from pathlib import Path

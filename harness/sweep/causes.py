@@ -6,8 +6,6 @@ daemon exits with the same last words. Others must also be neighbours: no crash 
 between them has passed. A kill never shares the verdict of a power cut, since it is the graver.
 """
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import Future
 from dataclasses import dataclass, field

@@ -19,8 +19,6 @@ A power cut here loses all unsynced data. Not modelled are pages that reach the 
 another order, and the zeros with which ext4 may fill a file's last page for an unsynced append.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections import defaultdict
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ operations up to that time, so the files of all nodes form a consistent cut. A m
 if that is not certain: a record has a gap by then, or the order of two nodes' changes is unknown.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

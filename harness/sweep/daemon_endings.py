@@ -5,8 +5,6 @@ Many workers let a connection error end their process, and rely on being started
 process must be that of the connection, or be raised from it. Here only its traceback is known.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ before a majority of the nodes have done so.
 That only aims the sweep, and accuses nobody: the system may keep its data on fewer nodes.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Sequence

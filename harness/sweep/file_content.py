@@ -1,7 +1,5 @@
 """The bytes of a file in a crash image. Its versions share the pages that they have in common."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ Many crashes leave the same files. Those are tried once, with the history of the
 which that sort of crash would still leave them, since by then the most was acknowledged.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter

@@ -5,8 +5,6 @@ crashes one node among live peers. It may end the test in any way, so the test's
 nothing. The run's checkers decide, after the nodes have been killed and started once more.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

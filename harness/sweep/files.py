@@ -6,8 +6,6 @@ run on a new cluster, which decides, and which is stored with its image. A rerun
 the real fault then says whether the failure is more than a model's.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from pathlib import Path

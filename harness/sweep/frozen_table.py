@@ -4,8 +4,6 @@ It is a tree of tuples, in which each digit of a key chooses a branch. A change 
 tuples on the way to its key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any

@@ -9,8 +9,6 @@ error of a socket. Drivers in C have none, so there the class decides. Only of a
 nothing is known but its output. The caller must know that it has broken a connection.
 """
 
-from __future__ import annotations
-
 import builtins
 import errno
 import re

@@ -4,8 +4,6 @@ A *screening* tries many images on the same hosts, with little patience, and so 
 *trial* is an ordinary run of one image, whose plan has the image and the history before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

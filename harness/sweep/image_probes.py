@@ -4,8 +4,6 @@ A test's check function belongs to the test's process, so the images go there. A
 its cluster, and takes one image after the other from a pipe.
 """
 
-from __future__ import annotations
-
 import time
 import traceback
 from contextlib import suppress

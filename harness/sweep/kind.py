@@ -6,8 +6,6 @@ run, where it records what the test does or injects a fault. The order, the repe
 budget, the findings and the reports are the same for all kinds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

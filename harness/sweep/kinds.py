@@ -1,7 +1,5 @@
 """The kinds of point, in the order in which a sweep tries them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from splitbrain.sweep.files import Files

@@ -8,8 +8,6 @@ only while the queue of runnable threads is short and memory is left. Each resul
 machine was overloaded nevertheless, as by other programs.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque

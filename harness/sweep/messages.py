@@ -1,7 +1,5 @@
 """Messages as a kind of point. Each trial runs the test again, with a fault at one message."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any

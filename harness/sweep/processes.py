@@ -8,8 +8,6 @@ enters a private network. Not every test can bear that, so there are two slower 
 `Isolation`. The sweep takes the first with which the test passes.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import signal

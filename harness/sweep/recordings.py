@@ -1,7 +1,5 @@
 """Runs the test without a fault, to learn its points and what its trials can rely on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -4,8 +4,6 @@ A failure is repeated, to learn its rate. If some tries pass, the cause is eithe
 system or a slow machine. It then counts only if it comes twice while the machine has room.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Keeps the clusters on which images are screened, each in a process of the test."""
 
-from __future__ import annotations
-
 import select
 import shutil
 import socket

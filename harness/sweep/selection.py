@@ -1,7 +1,5 @@
 """Reads the value of `--splitbrain-sweep`, which selects kinds, faults or single trials."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ the other end hangs up, it stops as after Ctrl-C. It ends by killing its own pro
 nothing that the test has started stays.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import signal

@@ -1,7 +1,5 @@
 """The whole sweep of one test: records it, performs the trials, and stores the result."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import shutil

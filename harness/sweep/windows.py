@@ -7,8 +7,6 @@ fault that causes such a failure. Messages of other parties and polls fall betwe
 and so separate nothing. A kind may instead name the `cause` of each failure.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import defaultdict

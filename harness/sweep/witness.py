@@ -9,8 +9,6 @@ gets that cluster from `start`. The real block is left at the very end, or as so
 for the run's result or for another cluster.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

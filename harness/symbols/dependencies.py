@@ -14,8 +14,6 @@ For example, a server calls a storage engine, a cache with a mutex, and gRPC. Th
 the cache is chosen if it fits into `LIMIT_BYTES`, and gRPC is left out as a utility.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

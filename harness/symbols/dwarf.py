@@ -6,8 +6,6 @@ functions and types. A package is a crate, a bundled library, or `OWN_PACKAGE`: 
 code.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections import defaultdict

@@ -10,8 +10,6 @@ A main module with hardly any code only starts a server from another module, as 
 The project's own code always gets places. `dependencies.py` chooses which other modules get them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Container, Iterator, Sequence
 from functools import cache

@@ -13,8 +13,6 @@ An address is a position in memory. Names that end in `_at` are byte offsets, in
 part of the table. A *value table* maps offsets in one function's code to line or file numbers.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Symbols and line tables use addresses. Places, the instructions at which a threa
 stored as offsets, which do not depend on where the program is loaded.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import struct

@@ -5,8 +5,6 @@ objects for each of its instructions, and a server has millions. So only the hea
 there, and this machine keeps just the four registers in `LineRow`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any

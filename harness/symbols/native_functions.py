@@ -15,8 +15,6 @@ both are inlined from the standard library. So each inlined atomic operation is 
 attributed to the last line of chosen code before it.
 """
 
-from __future__ import annotations
-
 import bisect
 import re
 import struct

@@ -5,8 +5,6 @@ lines if the program has debug information, and otherwise the entries of functio
 tells the user why a program has no lines or no places.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -5,8 +5,6 @@ library that is bundled with the project, or to none of them. The last group, su
 and generated code, never has places at which threads are paused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

@@ -5,8 +5,6 @@ left after a range of neighbours was removed, which may be less than the rest if
 on others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 type Without[T] = Callable[[tuple[T, ...], range], tuple[T, ...] | None]

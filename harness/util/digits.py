@@ -11,8 +11,6 @@ up to four digits that end there. A number then needs only one lookup for each f
 The number is `fours` at its last digit, plus 10,000 times `fours` four bytes earlier: 2345 + 10000.
 """
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,7 +1,5 @@
 """The import path that this process hands to the Python programs that it starts."""
 
-from __future__ import annotations
-
 import sys
 
 

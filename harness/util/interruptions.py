@@ -9,8 +9,6 @@ The method: turn each of these into one Ctrl-C. `deferring_signal_errors` holds 
 until the command has stopped. `interrupt_at_hangup` does the same across a pipe.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -4,8 +4,6 @@ Other modules must not use /proc or Linux's system calls, unless they run on nod
 cluster that needs namespaces. tests/cluster/test_macos.py checks that.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -4,8 +4,6 @@ Logs are mostly UTF-8, but a message of the C library may be Latin-1, and some r
 UTF-16. The text never has a lone surrogate, which JSON, TOML and terminals would refuse later.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ the time. Waiting and stalling come from Linux's pressure stall information (PSI
 of a control group are tried, the first is that of version 2, and the second that of version 1.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

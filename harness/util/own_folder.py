@@ -5,8 +5,6 @@ create one of that name, and a process that still has the path would load that u
 the folder is opened and checked once, and its files are then reached through the open descriptor.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

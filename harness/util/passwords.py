@@ -1,7 +1,5 @@
 """Finds passwords in options: values that are named like one, and parts of URLs and the like."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

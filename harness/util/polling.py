@@ -1,7 +1,5 @@
 """Waiting for a condition that takes time to come true."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Settings of Python and its libraries for the processes that splitbrain starts."""
 
-from __future__ import annotations
-
 import gc
 import os
 from collections.abc import Iterator

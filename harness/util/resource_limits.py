@@ -5,8 +5,6 @@ process, so that results do not depend on other load, and memory is what the pro
 beyond its present size.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

@@ -4,8 +4,6 @@ That work can take minutes, and happens in the middle of whichever run needs it 
 its clock meanwhile, so that the first hunt on a machine tests as much as the second one.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

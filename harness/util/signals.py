@@ -1,7 +1,5 @@
 """Handles Ctrl-C, SIGTERM and SIGHUP, and ends processes that would otherwise stay."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import signal

@@ -1,7 +1,5 @@
 """A hash of the sources that a run depends on, to detect results of other versions."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ Such a file is called a *shelf*. `put` stores an object to be read back whole, a
 only its arrays to the file, where they remain usable.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import pickle

@@ -4,8 +4,6 @@ Editors may add a byte-order mark or write UTF-16, and text that was pasted from
 characters that only look like spaces, hyphens or quotes.
 """
 
-from __future__ import annotations
-
 import codecs
 import errno
 import json

@@ -1,7 +1,5 @@
 """Looks at what other threads are executing, without the risk of a deadlock."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from types import FrameType

@@ -4,8 +4,6 @@ Clients store texts of many sizes, but the history has only the number that each
 Sizes are deterministic, so passing the history through `Sizes` again gives the same ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The result of an operation in words. The history has a number even for a corrupt text."""
 
-from __future__ import annotations
-
 from splitbrain.core.operation import Operation
 
 

@@ -20,8 +20,6 @@ each opaque value in it through a callback, the `Change`. The caller's state, su
 collect into, is handed on to that callback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -33,7 +31,7 @@ KEY = "key"
 ARGUMENT = "argument"
 RESULT = "result"
 
-type OpaqueValues = Mapping[str, Mapping[str, Any]]
+OpaqueValues = Mapping[str, Mapping[str, Any]]
 """By operation, the shapes of its "argument" and its "result"."""
 
 OF_REGISTERS: OpaqueValues = {

@@ -20,8 +20,6 @@ The opaque values of an argument are the numbers that become texts. Their kind i
 are stored alone, `ELEMENT` in a list or set, and `MESSAGE` in a queue or log.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import accumulate
 from typing import Annotated, Any

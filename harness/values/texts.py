@@ -9,8 +9,6 @@ The filler is a slice of fixed noise, which begins at a place that the header de
 not compress, and differs between any two values. A negative number begins with "m".
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import string

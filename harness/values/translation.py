@@ -8,8 +8,6 @@ For example, a write of 17 reaches the client as the short text "n17x", or as a 
 recorded as 17. If its filler is damaged, the read also gets an error.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import repeat

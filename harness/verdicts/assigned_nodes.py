@@ -4,8 +4,6 @@ Checkers write "the read of key 3 on n2" from the history alone. Unless clients 
 is only the node that the client was given: it may have asked any other.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain.checkers.shared.phrases import Phrases

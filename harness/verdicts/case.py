@@ -4,8 +4,6 @@ A case is a run that has just ended, a stored run, or a history file. A stored r
 files since it was made. The last three fields keep that loss from making it look valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

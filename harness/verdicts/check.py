@@ -14,8 +14,6 @@ on resources such as memory, of which `USUAL` are the defaults.
 What reads other programs' files is imported only when it is needed, since runs use this module too.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -11,8 +11,6 @@ A guarantee of None means that the system says nothing about a workload. A `Guar
 is None means that it explicitly promises nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple

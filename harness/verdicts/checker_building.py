@@ -12,8 +12,6 @@ imported. The user must name it, as in `--checker file.py:Name`. Its stored para
 restored as far as possible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast

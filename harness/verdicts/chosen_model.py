@@ -5,8 +5,6 @@ A *model* says how a correct object behaves. The user names one, but each checke
 `queue` has models too. Only `linearizable` also accepts a model that the user has written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from splitbrain import catalog

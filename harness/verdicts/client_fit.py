@@ -8,8 +8,6 @@ Wrong results among right ones are the system's fault, and stay anomalies.
 A `Form` is a type of JSON value, and its `misfits` are the rows whose value has another type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.analysis.error_counts import find_top_error

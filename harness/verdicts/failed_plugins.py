@@ -1,7 +1,5 @@
 """Makes a run unknown if the user's own code failed in it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.core.evidence import Evidence

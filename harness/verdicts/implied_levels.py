@@ -8,8 +8,6 @@ to the workload `register`. Then `quorum-register` is checked only for `eventual
 promised to `deletions`. The level None means that nothing is promised.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 Levels = Mapping[str, str | None]

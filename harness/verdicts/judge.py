@@ -6,8 +6,6 @@
 3. The status is that of the worst verdict, and the result lists every rule that applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ and 10 % of the values written at about the same time have 1 MB or more. If size
 most `MOST_CHANCE`.
 """
 
-from __future__ import annotations
-
 import re
 from array import array
 from collections.abc import Callable, Iterable

@@ -15,8 +15,6 @@ No function here sets a status. Recording a rule about missing evidence on a val
 makes it unknown, so a new unknown verdict starts as an empty `valid()`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain import catalog

@@ -6,8 +6,6 @@ does not run the built-in checkers that search for an order of the operations, s
 `linearizable`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

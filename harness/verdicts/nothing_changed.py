@@ -1,7 +1,5 @@
 """Recognises histories in which nothing can have changed: any system would pass them."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.shared.numbering import mask_equal

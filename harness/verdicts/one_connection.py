@@ -5,8 +5,6 @@ That is still an anomaly, but the user should look for its cause in the connecti
 the storage. Each process of the history stands for one connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The options of a check, and how they change the facts that checkers are given."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from pathlib import Path

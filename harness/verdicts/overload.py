@@ -14,8 +14,6 @@ For example, let the recovery bound be 20 s, and the share a quarter. An anomaly
 overloaded, or the controller was paused. The same 5 s before that healing do not excuse it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

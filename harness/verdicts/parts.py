@@ -12,8 +12,6 @@ Nobody knows which operations a user's checker relates, so it gets the whole run
 test has begun a new history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

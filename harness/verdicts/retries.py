@@ -4,8 +4,6 @@ Many client libraries retry after a connection breaks. The history then has one 
 server applied two. Nothing in the evidence proves that, so the verdict stays as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from splitbrain import catalog

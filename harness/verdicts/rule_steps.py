@@ -8,8 +8,6 @@ To *withdraw* an anomaly is to remove it; a verdict without any left is unknown.
 verdict is to withdraw all its anomalies and drop its figures too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

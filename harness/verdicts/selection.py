@@ -1,7 +1,5 @@
 """Picks rows of a history by name or by value. The rules for runs and those for files share it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -9,8 +9,6 @@ outage, but is too long to ignore. A hunt repeats such a run in order to decide.
 Outages are judged by the checker `recovery`. Its `reasons` say why its verdict is unknown.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from splitbrain.checkers.every_run.failover import UNDECIDED_FAILOVER, read_failover_problem

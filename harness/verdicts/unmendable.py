@@ -9,8 +9,6 @@ If it reaches its verdict without a look, then other answers change nothing. For
 found two orders with the same number. In every other case, the reads must go on.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

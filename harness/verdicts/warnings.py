@@ -1,7 +1,5 @@
 """Warnings about a run: reasons why it may have tested less than its verdict suggests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from splitbrain.analysis.controller_pause import paused_load_s, was_in_debugger

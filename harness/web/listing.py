@@ -8,8 +8,6 @@ its files, in memory and in an index file. The small structs below name only the
 files that the table needs.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The server calls the slow ones in separate processes, so that a page that crashe
 memory does not end the server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 

@@ -6,8 +6,6 @@ saw:"trace lead" not:"client write ok"       a behaviour that a run showed, and 
 saw:"trace lead under kill"                  while such a fault was active
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 

@@ -7,8 +7,6 @@ of the machine can connect to loopback, so `restrict_to_own_user` asks the kerne
 In URLs, a family is a folder of the store, and a campaign is the summary of many runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import multiprocessing

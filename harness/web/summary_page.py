@@ -8,8 +8,6 @@ Stored texts may come from the tested system. So they pass through `UNICODE.text
 which escapes unprintable characters and shortens the text to the limit.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

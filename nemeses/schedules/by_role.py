@@ -4,8 +4,6 @@ A nemesis draws for each role as if its nodes were the whole cluster, and so cou
 them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 

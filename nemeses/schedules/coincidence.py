@@ -7,8 +7,6 @@ For example, such a fault lasts 4 s on n2, and the run also has the nemesis `kil
 of four, n2 is then killed within the fault's first second, and stays down for 0.3 s.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import structs

@@ -3,8 +3,6 @@
 At fixed times most crashes would hit a node that is still starting, and has acknowledged nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

@@ -14,8 +14,6 @@ The target {"same": ID} means the nodes of an earlier fault, and {"others": ID, 
 that it did not hit. `After(ID)` starts a fault once that earlier one has taken hold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

@@ -9,8 +9,6 @@ For example, five kinds need two stretches per round. In 70 s, three kinds are a
 and the other two up to 40 s. It is quiet up to 50 s, and then a new choice of three has the rest.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

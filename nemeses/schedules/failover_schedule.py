@@ -24,8 +24,6 @@ An extra last argument of a random draw, such as the 2 in `rng.choice(items, 2)`
 a count. It labels the draw, so that draws from the same `rng` are independent.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

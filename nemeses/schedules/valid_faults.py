@@ -4,8 +4,6 @@ A nemesis may be a user's plug-in. Its faults must be of its own kind, have uniq
 storable as JSON. They are returned as read back from JSON, so a run and its replay get the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from splitbrain.core.errors import ContractError, HarnessError

@@ -1,7 +1,5 @@
 """An address that tells clients how to connect, for a server that is not set up like ours."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

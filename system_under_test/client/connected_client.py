@@ -10,8 +10,6 @@ Private names begin with two underscores so that they cannot collide with names 
 subclasses. Deadlines use `DEBUG_CLOCK`, which with `--debug` stops while a debugger is waiting.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """The base of the clients of databases: addresses, error codes, and tracking of changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import ClassVar

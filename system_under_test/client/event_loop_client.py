@@ -1,7 +1,5 @@
 """The base of the clients of databases with libraries that need an event loop."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Awaitable, Coroutine
 from typing import Any, cast

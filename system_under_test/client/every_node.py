@@ -1,7 +1,5 @@
 """Queries to every node of a system: its leader, its followers, and whether it has settled."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import queue

@@ -3,8 +3,6 @@
 A *home* is what `--home` names: an unpacked release or a build of the system.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path

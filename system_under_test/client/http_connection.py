@@ -5,8 +5,6 @@ more than the rest of an operation, and on embedded hosts it takes processor tim
 servers. This class sends headers and body together, and leaves the response to a parser in C.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Mapping

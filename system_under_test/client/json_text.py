@@ -1,7 +1,5 @@
 """Encodes keys and values for databases that compare them as text."""
 
-from __future__ import annotations
-
 import json
 
 from splitbrain.core.value import Value, canonical

@@ -1,7 +1,5 @@
 """A child process that answers each input line with an output line; its stderr is logged."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging

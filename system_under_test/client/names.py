@@ -1,7 +1,5 @@
 """Encodes values as names, for systems that allow only few characters in names."""
 
-from __future__ import annotations
-
 import json
 from urllib.parse import quote, unquote
 

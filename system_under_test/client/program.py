@@ -5,8 +5,6 @@ the program, which starts with the first operation of the process and ends with 
 docs/extend/system.md describes the protocol.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

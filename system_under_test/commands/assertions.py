@@ -7,8 +7,6 @@ assertion marks code that should be reached or, without `must_hit`, must never b
 satisfy the assertion; a later one may.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Mapping

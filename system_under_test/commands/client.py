@@ -6,8 +6,6 @@ history. Two operations run no command: `setup_complete` waits until a daemon sa
 begin, and `assertions` reads what the daemons have written last.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -5,8 +5,6 @@ as their standard input, and the controller holds the other. When the controller
 dies, they see the end of their input, and kill their commands.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The system of a run in which only the user's commands know what the nodes do."""
 
-from __future__ import annotations
-
 from splitbrain.core.client import ClientFactory
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology

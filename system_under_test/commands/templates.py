@@ -4,8 +4,6 @@ The layout is that of Antithesis. Each executable is a *command*, and the prefix
 `parallel_driver_write`, is its *kind*. Commands outside any template belong to all templates.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

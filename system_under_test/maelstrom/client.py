@@ -4,8 +4,6 @@ A client exchanges lines of JSON with the `bridge` on its node's host, which pas
 node.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket

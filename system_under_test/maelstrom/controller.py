@@ -13,8 +13,6 @@ Its services are in the controller so that no fault of a node reaches them, as i
     {"failure": text}    why the node has failed
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

@@ -6,8 +6,6 @@ script, the libraries beside a binary, and the *tools*, which are the interprete
 programs that a script names.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

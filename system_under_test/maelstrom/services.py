@@ -4,8 +4,6 @@
 The two weaker stores return stale values on purpose, to expose nodes that expect more of them.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

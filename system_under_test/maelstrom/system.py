@@ -6,8 +6,6 @@ carries its messages. The `Controller` initialises the nodes and provides Maelst
 node's Maelstrom *id* may differ from the name of its host: see `Maelstrom._nodes`.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

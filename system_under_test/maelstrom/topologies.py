@@ -1,7 +1,5 @@
 """The neighbours that the request `topology` suggests to each node."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Literal

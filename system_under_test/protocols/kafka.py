@@ -5,8 +5,6 @@ the user's brokers. `Kafka(...)` objects are created here only to reuse their me
 nothing.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Mapping

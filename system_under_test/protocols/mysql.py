@@ -5,8 +5,6 @@ user's server, and documents the methods here. Where a workload's consistency le
 is promised to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ in, how to create the tables, and how to find a node that accepts writes. It is 
 - As a whole system, if something else starts the servers, such as a Compose file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress

@@ -1,7 +1,5 @@
 """A client's connection to a reference node: JSON frames, one request at a time."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

@@ -1,7 +1,5 @@
 """What the clients of reference systems share: asking the leader, and converting its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Generator, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Finds the Python interpreter that runs the nodes of reference systems on a host."""
 
-from __future__ import annotations
-
 import contextlib
 from weakref import WeakKeyDictionary
 

@@ -7,8 +7,6 @@ for it. A thread keeps that request open, passes each push to the core, and pass
 that the core makes of it to the sink, which records them in the history.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence

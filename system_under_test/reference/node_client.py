@@ -1,7 +1,5 @@
 """A client of reference nodes over TCP, which sends JSON frames, one request at a time."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 import time

@@ -1,7 +1,5 @@
 """Creates the entries of the tables of planted bugs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Nodes themselves have only the standard library, which takes several times as long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 

@@ -1,7 +1,5 @@
 """A client that retries safely: within a session, a command takes effect at most once."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

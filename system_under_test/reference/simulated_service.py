@@ -14,8 +14,6 @@ records of one write. An `Image` is a decoded log. Any exception of a node's cod
 becomes `NodeDied`, as it would end a real daemon.
 """
 
-from __future__ import annotations
-
 import json
 import traceback
 from abc import ABC, abstractmethod

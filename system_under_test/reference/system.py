@@ -1,7 +1,5 @@
 """The base of the reference systems: one program on every host, its options, one daemon."""
 
-from __future__ import annotations
-
 import json
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Plug-ins that inherit get working defaults and typed promises; older ones keep their meaning."""
 
-from __future__ import annotations
-
 import pickle
 import re
 import subprocess

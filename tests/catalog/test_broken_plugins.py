@@ -1,7 +1,5 @@
 """A plug-in that breaks the contract of its role is refused in one line before anything starts."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

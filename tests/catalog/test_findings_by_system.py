@@ -1,7 +1,5 @@
 """The findings of one system are found without those of the others."""
 
-from __future__ import annotations
-
 from splitbrain import catalog
 
 

@@ -4,8 +4,6 @@ the wrong type. The run ends, names the culprit, leaves no fault, and is not val
 The methods come from the base classes, so a new one is tested too.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

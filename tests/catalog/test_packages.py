@@ -1,7 +1,5 @@
 """Packages of faults: unsupported kinds are omitted and reported, the others take turns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

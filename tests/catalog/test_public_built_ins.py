@@ -1,7 +1,5 @@
 """Hazelcast and `unique-ids` are written as the manual teaches, and work as a user's files too."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from dataclasses import dataclass, replace

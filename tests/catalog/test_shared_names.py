@@ -1,7 +1,5 @@
 """A user's name wins over a built-in one, with a warning."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

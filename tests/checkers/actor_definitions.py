@@ -1,7 +1,5 @@
 """Slow, literal definitions of the rules for actors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ that for each operation registers allow some sequence of its causal past. All su
 sequences are tried. No code is shared with the checker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Any

@@ -1,7 +1,5 @@
 """Shared by the tests of checkers: no crashes, and linearizability by brute force."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from itertools import combinations, permutations

@@ -5,8 +5,6 @@ checkers get the same histories with values that are easily confused: the limits
 larger numbers, lists, 1, 1.0 and true, and equal numbers that are written differently.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace

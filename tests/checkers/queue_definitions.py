@@ -1,7 +1,5 @@
 """Definition of queues by brute force: every order of a few operations is tried."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

@@ -3,8 +3,6 @@
 As slow as it comes, and shares no code with what it tests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 
 from splitbrain.core.operation import Operation, Outcome

@@ -1,7 +1,5 @@
 """The session guarantees, regularity and staleness by their definitions. Slow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import permutations, product

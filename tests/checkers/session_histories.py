@@ -5,8 +5,6 @@ separated by commas. A `!` after an operation makes its outcome unknown, a `~` m
 `@5` gives it the version 5. The sessions take turns in time.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Test the checkers for accounts and echoes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from splitbrain.checkers.data_types.accounts import Accounts

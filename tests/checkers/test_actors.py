@@ -1,7 +1,5 @@
 """Test the checker for actors: an example of each anomaly, and each rule against its definition."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

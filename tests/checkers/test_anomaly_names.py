@@ -1,7 +1,5 @@
 """The names of anomalies against their definitions, written out and tried on small histories."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from itertools import chain

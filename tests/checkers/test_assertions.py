@@ -1,7 +1,5 @@
 """The checker of the user's own commands and assertions."""
 
-from __future__ import annotations
-
 import random
 
 from splitbrain import catalog

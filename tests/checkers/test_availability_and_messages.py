@@ -1,7 +1,5 @@
 """Test the checkers availability and messages: specimens, and counting one by one."""
 
-from __future__ import annotations
-
 import random
 from fractions import Fraction
 

@@ -1,7 +1,5 @@
 """Test the checker for banks: an example of each anomaly, and a comparison with brute force."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """A read is blamed for what the updates of a key do not have without it."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A run says what it has not read, reached or watched, and which errors deserve a look."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

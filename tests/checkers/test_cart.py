@@ -1,7 +1,5 @@
 """Test the checker for carts: examples, and a comparison with its definition."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

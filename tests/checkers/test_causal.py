@@ -1,7 +1,5 @@
 """The checker `causal`: examples, comparison with the definitions, unsupported histories."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Check that the example histories in docs/checkers are judged as the pages say."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Programming errors in clients are reported with their line, not as errors of the system."""
 
-from __future__ import annotations
-
 import pytest
 from test_recovery import check, tries
 

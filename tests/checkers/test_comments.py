@@ -1,7 +1,5 @@
 """Test the checkers comments and g2: examples, and comparisons with definitions."""
 
-from __future__ import annotations
-
 import random
 from itertools import permutations
 from typing import Any

@@ -1,7 +1,5 @@
 """Test the checker for counters against every choice of changes that a read may have seen."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

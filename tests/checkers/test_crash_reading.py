@@ -1,7 +1,5 @@
 """Where a report of a crash ends, what it names, and what a process wrote before it exited."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

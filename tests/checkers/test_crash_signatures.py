@@ -1,7 +1,5 @@
 """One crash has one signature. testdata/crashes has the output of small programs that crash."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

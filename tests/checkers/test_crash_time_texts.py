@@ -1,7 +1,5 @@
 """A crash is dated by the controller's clock, and named with the faults at that time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

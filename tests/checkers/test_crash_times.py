@@ -1,7 +1,5 @@
 """A crash in a log without an exit, such as a declared one, is dated by the timestamps near it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`stats` warns of a service that stays slow, or that one slow node stops, but not of noise."""
 
-from __future__ import annotations
-
 import pytest
 from timed_runs import NODES, fault, ns, op, promised_wipe, timed_run
 

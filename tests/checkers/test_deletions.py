@@ -1,7 +1,5 @@
 """The checker `deletions`: an example of each anomaly, and comparison with the definition."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import hypothesis.strategies as st

@@ -1,7 +1,5 @@
 """Test the checker for deliveries: an example of each anomaly, and comparisons with definitions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from pathlib import Path

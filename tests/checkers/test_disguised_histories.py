@@ -1,7 +1,5 @@
 """Test that verdicts do not depend on names, indexes and the values used."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

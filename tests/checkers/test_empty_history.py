@@ -1,7 +1,5 @@
 """A run that could not start has an empty history."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog, judge

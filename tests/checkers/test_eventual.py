@@ -1,7 +1,5 @@
 """The checker `eventual`: a specimen of each case, comparison with the definition, and runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

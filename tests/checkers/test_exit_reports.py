@@ -1,7 +1,5 @@
 """All that a daemon logs about one exit is one crash, which a fault excuses whole or not at all."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import failing_runs

@@ -1,7 +1,5 @@
 """The rest must serve while a tolerated number of nodes is away, and only then."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each kind and each key must fail over, and to a node that is not isolated."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from itertools import product

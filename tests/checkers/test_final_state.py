@@ -1,7 +1,5 @@
 """The checker `final-state`: specimens, and a comparison with all outcomes of the changes."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from random import Random
 

@@ -1,7 +1,5 @@
 """Stops that needed SIGKILL: when they are an anomaly, and when a warning."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The checkers `regular` and `staleness`: examples, bounds, comparison with the definitions."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

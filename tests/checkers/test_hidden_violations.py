@@ -1,7 +1,5 @@
 """Test that unsupported values of other keys do not hide a proved violation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

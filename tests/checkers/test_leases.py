@@ -1,7 +1,5 @@
 """The checker for leases: the end of a run, and a comparison with the definition."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random

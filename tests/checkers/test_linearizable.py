@@ -1,7 +1,5 @@
 """The checker `linearizable`: examples, explanations, limits, unsupported histories."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Porcupine and the searches in Python agree with a brute force written from the definition."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every method of `linearizable` agrees with a brute force from the definition."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The check during a run finds each violation at the first completion that proves it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`linearizable-writes` agrees with a brute force, and lets every stale read pass."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Test the checker for logs: an example of each anomaly, and a comparison with brute force."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import replace

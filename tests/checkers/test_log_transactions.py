@@ -1,7 +1,5 @@
 """Operations of several sends and polls: specimens, and a comparison with brute force."""
 
-from __future__ import annotations
-
 import json
 from itertools import permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A stack trace for an error that a fault caused is no crash, nor is a start that failed."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.checkers.every_run.logs import Logs

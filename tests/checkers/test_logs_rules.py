@@ -1,7 +1,5 @@
 """Which lines of a log are one crash, which report led to an exit, and what a fault excuses."""
 
-from __future__ import annotations
-
 import pytest
 from timed_runs import fault, ns, op, timed_run
 

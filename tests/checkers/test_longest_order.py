@@ -1,7 +1,5 @@
 """Compare the longest legal order with all orders of small histories, and look at its drawing."""
 
-from __future__ import annotations
-
 import random
 from itertools import permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The work of judging and reporting a test grows in step with its faults, blocks and pauses."""
 
-from __future__ import annotations
-
 import cProfile
 import pstats
 

@@ -1,7 +1,5 @@
 """Causal order without vector clocks, as histories with many timeouts need it."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test the checker for members: an example of each anomaly, and correct runs."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Chen, Toueg and Aguilera (2002) define statistics over all moments; the checker uses changes only.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import groupby, pairwise
 

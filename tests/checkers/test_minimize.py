@@ -1,7 +1,5 @@
 """A minimal history is a subset with the same anomaly, from which nothing can be removed."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from itertools import combinations, permutations

@@ -1,7 +1,5 @@
 """The anomalies of every checker of histories can be minimized, under the same name."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

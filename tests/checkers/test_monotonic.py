@@ -1,7 +1,5 @@
 """Compare the checkers unique-ids, monotonic and long-fork with their definitions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test the checker for locks: an example of each anomaly, and a comparison with brute force."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

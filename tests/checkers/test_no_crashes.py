@@ -1,7 +1,5 @@
 """No checker of histories crashes, whatever the values of the operations are."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A node that served must serve again, unless it has a reason not to."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """A missed objective is invalid, unless chance or an overloaded machine may explain it."""
 
-from __future__ import annotations
-
 import random
 from fractions import Fraction
 

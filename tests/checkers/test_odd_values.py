@@ -1,7 +1,5 @@
 """Check stored histories with refused operations and easily confused values."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The checkers of sessions and real time by name, on files and data frames."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

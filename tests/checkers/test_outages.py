@@ -1,7 +1,5 @@
 """Test that each kind of operation must work again, and that correct systems are not accused."""
 
-from __future__ import annotations
-
 import math
 import random
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The Porcupine helper: finding, compiling and running it, and its error messages."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test the checker propagation: specimens, and a comparison with its definition."""
 
-from __future__ import annotations
-
 import random
 import statistics
 from collections import Counter

@@ -1,7 +1,5 @@
 """Test the checker for queues: examples, and each model against its definition."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

@@ -3,8 +3,6 @@
 The cluster is correct, or has a few bugs, or its records were modified.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import random

@@ -1,7 +1,5 @@
 """A client's exceptions deserve a warning only if no fault explains them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from timed_runs import fault, op, timed_run

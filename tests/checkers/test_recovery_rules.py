@@ -1,7 +1,5 @@
 """Recovery compared with its definition, and the limits of its parts, each from both sides."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

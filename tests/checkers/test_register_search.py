@@ -1,7 +1,5 @@
 """Registers with deletes get a verdict under many clients and timeouts, without Porcupine."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

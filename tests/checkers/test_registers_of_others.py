@@ -1,7 +1,5 @@
 """Imported histories: deletes, rows, versions, and values of other types."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import History, judge

@@ -1,7 +1,5 @@
 """Test the checkers for replicas: evidence of a simple store is valid, and each defect is found."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from itertools import product

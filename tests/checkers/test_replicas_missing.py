@@ -1,7 +1,5 @@
 """Test the checkers for replicas with missing evidence: the verdict is unknown, not invalid."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The checker `sequential`: examples, methods, budget, comparison with the definition."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """`sequential` agrees with a brute force on sessions that lag far behind each other."""
 
-from __future__ import annotations
-
 import random
 from functools import cache
 

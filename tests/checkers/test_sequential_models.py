@@ -1,7 +1,5 @@
 """Sequential specifications, step by step."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The four session guarantees: examples, versions, comparison with the definitions."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

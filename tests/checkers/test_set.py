@@ -1,7 +1,5 @@
 """Test the checker for sets: an example of each anomaly, and a comparison with its definition."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace

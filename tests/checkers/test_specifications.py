@@ -1,7 +1,5 @@
 """Linearizability with user-defined specifications agrees with a brute force."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The figures of a run compared with plain counting, and the limits at which it is unknown."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the checker for streams: examples, and a comparison with its definition."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from random import Random

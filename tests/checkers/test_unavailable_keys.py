@@ -1,7 +1,5 @@
 """Keys that the final reads cannot read are an anomaly, unless a rule says why not."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

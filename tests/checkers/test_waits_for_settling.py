@@ -1,7 +1,5 @@
 """The time in which a run waits for `unsettled`, and sends nothing, is no outage."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

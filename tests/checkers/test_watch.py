@@ -1,7 +1,5 @@
 """The checker for watches: an example of each anomaly, and a comparison with the definition."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Build small runs of members from their traces, views and faults."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgspec

@@ -1,7 +1,5 @@
 """A simple replicated store that produces correct evidence."""
 
-from __future__ import annotations
-
 import random
 
 from splitbrain.checkers.replicas.ring import compute_points, replicas_of

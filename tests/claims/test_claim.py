@@ -1,7 +1,5 @@
 """Test the folder about a failure for the maintainers of a database."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

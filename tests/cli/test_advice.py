@@ -1,7 +1,5 @@
 """Test that the commands which reports and errors advise do work."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

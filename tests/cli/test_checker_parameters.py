@@ -1,7 +1,5 @@
 """A user's checker gets `--parameter`, and keeps its parameters when a run is checked again."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import Anomaly, Checker, Verdict

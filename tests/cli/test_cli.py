@@ -1,7 +1,5 @@
 """Test exit codes and error messages of commands."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

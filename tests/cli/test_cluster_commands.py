@@ -1,7 +1,5 @@
 """Test `splitbrain cluster` without machines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Test shell completion."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

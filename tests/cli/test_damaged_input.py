@@ -1,7 +1,5 @@
 """Files that were cut, or are far too long or deep, end in a verdict or in one line."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

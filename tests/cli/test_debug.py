@@ -1,7 +1,5 @@
 """`run --debug` and `pytest --splitbrain-debug`, and the clock that waits for a debugger."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import pdb  # noqa: T100

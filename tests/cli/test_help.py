@@ -1,7 +1,5 @@
 """The help of commands is grouped, and complete."""
 
-from __future__ import annotations
-
 import fnmatch
 import re
 import shlex

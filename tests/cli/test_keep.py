@@ -1,7 +1,5 @@
 """What an invalid run keeps of real nodes, and `shell` on held hosts."""
 
-from __future__ import annotations
-
 import os
 import pty
 import shutil

@@ -1,7 +1,5 @@
 """`splitbrain list` takes options, parameters and known findings from the code."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The options of Maelstrom, and the plans that they stand for."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from pathlib import Path

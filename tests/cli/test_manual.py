@@ -1,7 +1,5 @@
 """`splitbrain manual` shows the pages that help and messages cite."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

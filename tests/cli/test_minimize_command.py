@@ -1,7 +1,5 @@
 """Test `check --minimize`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The test runs this file as a program, which adds the lines of that recipe to the
 it imports them. It therefore imports nothing of splitbrain before that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

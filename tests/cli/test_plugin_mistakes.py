@@ -1,7 +1,5 @@
 """What the commands do about mistakes in the user's code: they say it once, and end."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Test defaults from environment variables and settings files."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

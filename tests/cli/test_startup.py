@@ -1,7 +1,5 @@
 """Commands start quickly: they import only what they use."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

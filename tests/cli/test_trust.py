@@ -1,7 +1,5 @@
 """Nothing that a run from elsewhere names is used without a question."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Clusters and small daemons for the tests of clusters."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The agent process on a node: answers, errors and restarts."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

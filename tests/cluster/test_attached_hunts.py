@@ -1,7 +1,5 @@
 """`hunt --attach` on SSH hosts with a service that runs already."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs against a system that is already running, with --attach."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

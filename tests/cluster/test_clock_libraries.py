@@ -1,7 +1,5 @@
 """The clock preload, on this machine's own programs; needs a compiler, and no root."""
 
-from __future__ import annotations
-
 import json
 import mmap
 import platform

@@ -1,7 +1,5 @@
 """Programs that are copied to hosts which cannot run them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Corrupting files while their owner changes them; needs no root."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent import daemon_records, paths

@@ -1,7 +1,5 @@
 """A program that crashes silently leaves its stack in the log, and is not disturbed otherwise."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

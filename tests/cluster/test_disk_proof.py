@@ -1,7 +1,5 @@
 """Proving faults of disks that fail rarely; needs no root."""
 
-from __future__ import annotations
-
 from splitbrain.cluster.agent.faults import disk
 
 RARE = {"full": False, "read_only": False, "slow_ms": 0, "error": 0.05}

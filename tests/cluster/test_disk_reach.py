@@ -1,7 +1,5 @@
 """What a daemon meets of faults on its files, what escapes them, and which calls they refuse."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent.refused_calls import match_errors

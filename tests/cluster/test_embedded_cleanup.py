@@ -1,7 +1,5 @@
 """What remains when a controller dies, or its lease expires."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import json

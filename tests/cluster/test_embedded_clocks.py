@@ -1,7 +1,5 @@
 """Skewed clocks, as seen by a running daemon."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

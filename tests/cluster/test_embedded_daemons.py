@@ -1,7 +1,5 @@
 """Daemons on embedded hosts: starting, killing, pausing and healing, by layer."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import threading

@@ -1,7 +1,5 @@
 """Disk faults and file corruption on embedded hosts."""
 
-from __future__ import annotations
-
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor

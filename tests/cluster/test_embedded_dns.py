@@ -1,7 +1,5 @@
 """DNS faults on embedded hosts: for libc and for programs that query servers themselves."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Grace periods on an embedded host."""
 
-from __future__ import annotations
-
 import contextlib
 from unittest.mock import MagicMock
 

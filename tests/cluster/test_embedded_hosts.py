@@ -1,7 +1,5 @@
 """Reboots of embedded hosts: files are kept, and layers are restored before daemons start."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """Partitions on embedded hosts: directed, layered, and separate from other firewall rules."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

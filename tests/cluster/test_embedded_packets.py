@@ -1,7 +1,5 @@
 """Packet faults on embedded hosts."""
 
-from __future__ import annotations
-
 import json
 import socket
 import statistics

@@ -1,7 +1,5 @@
 """Power cuts: synced data survives, unsynced data is lost, and both are proved."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Random faults of all facets, in layers and across reboots, leave nothing once healed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Starting a system of which one node fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import SetupError

@@ -1,7 +1,5 @@
 """Stress load on embedded hosts."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """Starting, isolation and removal of embedded hosts."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

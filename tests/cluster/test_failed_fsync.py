@@ -3,8 +3,6 @@
 The tests run this file as a program, in a mount namespace of its own.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

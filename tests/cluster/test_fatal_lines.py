@@ -1,7 +1,5 @@
 """A daemon that does not start is reported with the line that says why, not with its stack."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent.fatal_lines import fatal_lines

@@ -1,7 +1,5 @@
 """What hosts count of the system's own doings during a fault. Probes must not be counted."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 

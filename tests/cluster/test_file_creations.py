@@ -1,7 +1,5 @@
 """When a file was created, and the list of those that daemons have created."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 

@@ -1,7 +1,5 @@
 """The rules for which files a fault or a clean-up may touch, on a temporary folder."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

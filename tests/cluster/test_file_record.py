@@ -1,7 +1,5 @@
 """The record of file operations: replaying it gives the real files, or it says that it does not."""
 
-from __future__ import annotations
-
 import platform
 import runpy
 import time

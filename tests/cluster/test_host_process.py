@@ -1,7 +1,5 @@
 """The init process of an embedded host, seen from outside; needs no root."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Large input reaches embedded hosts as a file."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

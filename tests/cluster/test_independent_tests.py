@@ -1,7 +1,5 @@
 """No test finds what an earlier one has left on the hosts."""
 
-from __future__ import annotations
-
 import pytest
 from messy_suite import check_messy_suite
 

@@ -1,7 +1,5 @@
 """Ctrl-C signals the foreground process group, and must not reach tools that set up hosts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

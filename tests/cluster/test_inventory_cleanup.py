@@ -1,7 +1,5 @@
 """Inventory hosts after their controller died: healing, and `splitbrain cleanup`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

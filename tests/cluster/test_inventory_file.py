@@ -1,7 +1,5 @@
 """Reading inventories, and errors that name file and field."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

@@ -1,7 +1,5 @@
 """Inventory hosts: claiming, all login methods, and restoring them."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

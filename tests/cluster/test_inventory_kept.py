@@ -1,7 +1,5 @@
 """Runs of one process on the same SSH hosts: what is kept, and what they see of each other."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Problems of hosts are reported in one line, with a fix, before anything is started."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Complete runs on inventory hosts, with every kind of fault."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """Reconnecting to a jump host: once, and only if its connection is dead."""
 
-from __future__ import annotations
-
 import paramiko
 import pytest
 

@@ -1,7 +1,5 @@
 """Daemons that are restarted when they end by themselves, on this machine; needs no root."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Test that runs which share hosts, or even daemons, see nothing of each other."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.embedded.cluster import Embedded

@@ -1,7 +1,5 @@
 """Kills and pauses on a slow node: their time limit is for the processes, not for the search."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Clusters describe themselves, and a plug-in can be all that a built-in cluster can."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Reading known_hosts files like OpenSSH; compared with ssh-keygen if it is installed."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -1,7 +1,5 @@
 """Renewing the lease of a node; needs no root."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A request to the agent may hold a whole crash image."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import paramiko

@@ -1,7 +1,5 @@
 """Test that the copy of a log has all that a run wrote, once, whatever happens to its files."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from itertools import count

@@ -1,7 +1,5 @@
 """Everything that needs no namespaces works on an imitation of macOS, child processes included."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

@@ -4,8 +4,6 @@ A *program* is a fixed list of steps. Its runs differ in ids, dates, ports, poll
 in the numbers of prepared statements, and in how the bytes are split into segments.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import struct

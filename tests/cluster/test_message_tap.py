@@ -1,7 +1,5 @@
 """The tap passes packets on unchanged, and stops exactly the message that a trap names."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

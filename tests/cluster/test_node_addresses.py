@@ -1,7 +1,5 @@
 """The further addresses by which nodes reach each other."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """What a node says about the files of two builds."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent import builds

@@ -1,7 +1,5 @@
 """Optional members of clusters, facets and hosts are declared, and need not be inherited."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, fields
 from pathlib import Path

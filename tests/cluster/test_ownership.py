@@ -1,7 +1,5 @@
 """On hosts that outlive the run, faults and clean-ups touch only the system's own files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

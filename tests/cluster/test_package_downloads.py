@@ -1,7 +1,5 @@
 """Packages for a host of another release and architecture, with apt and a signed repository."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import lzma

@@ -3,8 +3,6 @@
 The real apt-get and dpkg work on a temporary folder as their root, and change nothing else.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Finding and installing missing Debian packages."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

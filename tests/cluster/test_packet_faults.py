@@ -1,7 +1,5 @@
 """Deciding what happens to packets, without a network."""
 
-from __future__ import annotations
-
 import random
 import statistics
 

@@ -1,7 +1,5 @@
 """The routes of a packet fault take a few processes, however many peers a node has."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent.faults import packets

@@ -1,7 +1,5 @@
 """Partitions and packet faults cover every way between nodes, or the way around them is noticed."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

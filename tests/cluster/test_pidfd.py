@@ -1,7 +1,5 @@
 """Process descriptors, also where Python was built without them; needs no root."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

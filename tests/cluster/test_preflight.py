@@ -1,7 +1,5 @@
 """What `splitbrain doctor` reports about embedded hosts."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

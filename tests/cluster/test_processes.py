@@ -1,7 +1,5 @@
 """Finding and ending all processes of a daemon; needs no root."""
 
-from __future__ import annotations
-
 import fcntl
 import subprocess
 import sys

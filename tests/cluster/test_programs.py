@@ -1,7 +1,5 @@
 """Ending long programs when a run is interrupted; needs no root."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Daemons that faults have ended start again in the order of `after`."""
 
-from __future__ import annotations
-
 import json
 import threading
 

@@ -1,7 +1,5 @@
 """Embedded hosts without root."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

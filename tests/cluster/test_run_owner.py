@@ -1,7 +1,5 @@
 """Runs on containers and on Kubernetes are removed only if their controller is surely dead."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from unittest import mock

@@ -1,7 +1,5 @@
 """State directories of runs, and removing old ones; needs no root."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """With --attach, faults hit the process that answers clients, or are refused."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Clock faults and reboots spare the machine around a container, and the controller's own."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.agent import paths, shared_kernel

@@ -1,7 +1,5 @@
 """A host whose sshd is slow to answer is waited for, and named as the cause if it never does."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import socket

@@ -1,7 +1,5 @@
 """A small test waits for nothing but its system. These tests count, and measure no time."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from contextlib import closing

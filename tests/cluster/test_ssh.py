@@ -1,7 +1,5 @@
 """Control of hosts over SSH."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """We log in wherever `ssh db1` does, and nowhere else: both try a real sshd on an embedded host."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

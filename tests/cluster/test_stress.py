@@ -1,7 +1,5 @@
 """Starting stress load, on this machine; needs no root."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Looking into another process while others act on it."""
 
-from __future__ import annotations
-
 import os
 import platform
 import signal

@@ -1,7 +1,5 @@
 """Which places get pauses, in a program that is imitated in virtual time."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Removing the harness from a node; needs no root."""
 
-from __future__ import annotations
-
 import subprocess
 
 from splitbrain.cluster.agent import paths, uninstall

@@ -1,7 +1,5 @@
 """Why an ordinary user cannot have embedded hosts, with a fix for each reason."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """The watchdog heals a node despite errors."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

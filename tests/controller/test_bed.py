@@ -1,7 +1,5 @@
 """Which nemeses a cluster supports, and the reasons that are reported for the others."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

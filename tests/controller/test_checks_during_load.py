@@ -1,7 +1,5 @@
 """Test the scenario steps that find what a later restart would cure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The first traceback of each kind of client exception reaches the run."""
 
-from __future__ import annotations
-
 import runpy
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Clients in separate processes: how they end, and how their messages are merged."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Columns beside a journal tell what the journal tells, or are not believed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

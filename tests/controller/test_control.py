@@ -1,7 +1,5 @@
 """Steps of a run that end soon after a stop."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that a node that served must serve again, and that one that may refuse is not accused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

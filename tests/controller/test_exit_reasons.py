@@ -1,7 +1,5 @@
 """Only a fault that took something from a daemon excuses its failed start."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

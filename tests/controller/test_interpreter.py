@@ -4,8 +4,6 @@ They hold wherever the clients are. What a client process does is done by thread
 same sockets, so that a test sees into its clients.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

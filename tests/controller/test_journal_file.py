@@ -1,7 +1,5 @@
 """The journal on disk: what was appended is there, whatever happens to the writer or the disk."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

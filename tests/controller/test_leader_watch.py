@@ -1,7 +1,5 @@
 """Test that the journal gets each change of leader, and that asking holds nobody up."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import wait
 

@@ -1,7 +1,5 @@
 """The warning about descriptors and threads that grow with every fault."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from concurrent.futures import wait

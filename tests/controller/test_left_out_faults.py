@@ -1,7 +1,5 @@
 """To leave out a fault changes nothing that happened before it would have come."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

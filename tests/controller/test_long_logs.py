@@ -1,7 +1,5 @@
 """Logs that are too long for memory are stored and searched as a whole."""
 
-from __future__ import annotations
-
 import pickle
 import random
 from dataclasses import replace

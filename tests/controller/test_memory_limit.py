@@ -1,7 +1,5 @@
 """`tolerates_memory_loss`: random faults stay within it, and written ones get a warning."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

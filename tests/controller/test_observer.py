@@ -1,7 +1,5 @@
 """What a run infers of a system that declares neither its leader nor its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from fnmatch import fnmatch
 from pathlib import Path

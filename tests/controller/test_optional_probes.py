@@ -1,7 +1,5 @@
 """Without a workload, a run gives up on the probes of a database that its test has changed."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

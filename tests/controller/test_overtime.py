@@ -1,7 +1,5 @@
 """A load goes on after its time limit while too little was tested, and only then."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

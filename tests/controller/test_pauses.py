@@ -1,7 +1,5 @@
 """A controller that was paused: noticed, recorded, and no run that was hardly tested is valid."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 

@@ -1,7 +1,5 @@
 """A node that had a fault counts for a failover only once its system says that it has rejoined."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 
 import pytest

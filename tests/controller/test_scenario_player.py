@@ -1,7 +1,5 @@
 """Test scenarios against the reference Raft, in virtual time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The scheduler with fake nemeses: every fault's life is in the journal, and all is healed."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

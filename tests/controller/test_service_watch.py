@@ -1,7 +1,5 @@
 """Test what the journal of a run says about the service of single nodes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

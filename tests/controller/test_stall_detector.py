@@ -1,7 +1,5 @@
 """Nodes that block the simulator are reported, and the third Ctrl-C ends such a run."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

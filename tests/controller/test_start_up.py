@@ -1,7 +1,5 @@
 """Daemons start in their order, and steps after the start are repeated until they succeed."""
 
-from __future__ import annotations
-
 import shlex
 from functools import partial
 from types import SimpleNamespace

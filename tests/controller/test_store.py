@@ -1,7 +1,5 @@
 """The store: what was written is read back, dead controllers' runs too, and bad files are named."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Traces on disk: read a part at a time, with the same records as if they were in memory."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When the upgrade of a node installs the new build, and how it asks for versions."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

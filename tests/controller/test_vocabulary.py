@@ -1,7 +1,5 @@
 """A workload leaves out what a system does not have, if it can do without."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

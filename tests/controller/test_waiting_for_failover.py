@@ -1,7 +1,5 @@
 """Faults that a system tolerates stay until the rest serves, or the bound has passed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Test that runs wait for each kind of operation and for missing data, and only when they must."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Columns give back exactly the values that went in, missing ones among them."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import assume, given

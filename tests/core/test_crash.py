@@ -1,7 +1,5 @@
 """A crash is reported with the innermost line of user code, whatever called it or was called."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`Facts` reads what runs write, and copes with facts that are missing or malformed."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.checkers.every_run.objectives import check_objectives

@@ -1,7 +1,5 @@
 """When faults held, as the journal has it."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.fault_history import fault_lives

@@ -1,7 +1,5 @@
 """The impact of faults equals a count that goes through every second and every operation."""
 
-from __future__ import annotations
-
 import random
 
 from outage_walk import walk_outage

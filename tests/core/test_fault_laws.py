@@ -1,7 +1,5 @@
 """Schedules are data: they survive JSON, every part of one is one, and errors name their place."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which operations ran during faults."""
 
-from __future__ import annotations
-
 import random
 
 from scaling import scaled

@@ -1,7 +1,5 @@
 """A frame becomes a history exactly, or is refused by column and row."""
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

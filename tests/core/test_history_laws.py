@@ -1,7 +1,5 @@
 """Histories: the rules they keep, and the values and orders they keep."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which signals ask a program to end."""
 
-from __future__ import annotations
-
 import os
 import signal
 

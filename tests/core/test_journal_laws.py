@@ -1,7 +1,5 @@
 """The journal's bytes: a torn tail is dropped, a damaged middle is an error."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Short histories are stored and numbered without pandas, which is slow to import."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Test that a log is read in any encoding, and that no byte of it ends a command."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """For an unknown name the error suggests similar ones, and never lists hundreds."""
 
-from __future__ import annotations
-
 from splitbrain.core.names import LONG, SHORT, did_you_mean
 
 MANY = [f"name-{number}" for number in range(SHORT)]

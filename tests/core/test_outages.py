@@ -1,7 +1,5 @@
 """An outage has one length, wherever it is reported, and time in which nobody asked is none."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

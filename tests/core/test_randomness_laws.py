@@ -1,7 +1,5 @@
 """Randomness belongs to a key: what one draws does not depend on what others draw."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """A schedule without some kinds: what depended on one of their faults comes all the same."""
 
-from __future__ import annotations
-
 from splitbrain.core.fault import After, At, Condition, Fault, Schedule, When
 from splitbrain.core.schedule_validation import without_kinds
 

@@ -1,7 +1,5 @@
 """What is worst for users comes first, and the glossary in the docs keeps to the same order."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations
 from pathlib import Path

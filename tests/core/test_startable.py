@@ -1,7 +1,5 @@
 """A schedule that was handed in has no fault that can never start."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import UsageError

@@ -1,7 +1,5 @@
 """Values keep their type and size, whatever they travel through."""
 
-from __future__ import annotations
-
 import enum
 import json
 import math

@@ -1,7 +1,5 @@
 """Verdicts have three values, the worst wins, and unknown is never green."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

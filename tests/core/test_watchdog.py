@@ -1,7 +1,5 @@
 """A call that does not return is given up, in the main thread and in others; one at work is not."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

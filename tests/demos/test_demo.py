@@ -1,7 +1,5 @@
 """Test the demonstration on embedded hosts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

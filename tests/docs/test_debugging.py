@@ -1,7 +1,5 @@
 """The examples of docs/guides/debugging.md work as printed, with pdb in a terminal."""
 
-from __future__ import annotations
-
 import re
 import runpy
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Links between the pages of the manual lead to files and headings that exist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """docs/reference/faults.md describes every kind of fault, parameter, target and partition shape."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The commands of docs/guides/invalid-run.md lead from a lost write to the file that lacks it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

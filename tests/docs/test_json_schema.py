@@ -1,7 +1,5 @@
 """The published JSON Schema holds for real output, and names every field of it."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

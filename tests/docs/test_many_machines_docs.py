@@ -1,7 +1,5 @@
 """What docs/guides/many-machines.md says to type is understood by the programs that it names."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The checker of docs/extend/checker.md, its commands and its tests work as printed."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

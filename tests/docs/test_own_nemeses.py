@@ -1,7 +1,5 @@
 """The nemeses of docs/extend/nemesis.md work as printed, on every cluster."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import re

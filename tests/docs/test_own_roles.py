@@ -1,7 +1,5 @@
 """The example of docs/extend/roles.md works as printed."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """docs/start/your-own-system.md and docs/extend/system.md work as printed, command by command."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The workload of docs/extend/workload.md works as printed, and finds what it is there to find."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """The README's pytest cases, and its commands for a failure, work as shown."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The pages of docs/reference say what the program does."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import io

@@ -1,7 +1,5 @@
 """The example of docs/reference/schedules.md is a schedule, and a run follows it."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

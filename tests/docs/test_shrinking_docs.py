@@ -1,7 +1,5 @@
 """What docs/guides/shrinking.md shows is what the commands say."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The system of docs/clusters/simulator.md works as it is printed."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import replace

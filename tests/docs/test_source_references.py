@@ -1,7 +1,5 @@
 """The pages for contributors name only files, definitions and rings that exist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tutorial's code works as it is printed, after a plain `pip install`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -4,8 +4,6 @@
 go on share one session, and each of the others gets its own.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

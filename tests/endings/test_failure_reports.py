@@ -1,7 +1,5 @@
 """What one pytest session says about Hypothesis, subtests, mistakes and a remote worker."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

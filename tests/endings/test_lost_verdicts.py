@@ -1,7 +1,5 @@
 """An invalid run fails its test whoever catches its exception, unless the test expects it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

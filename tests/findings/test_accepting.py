@@ -1,7 +1,5 @@
 """What accepting a finding covers, and what it must not cover."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import product

@@ -1,7 +1,5 @@
 """The consequences of lost writes include all that a checker says about a split brain."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from itertools import count
 from random import Random

@@ -1,7 +1,5 @@
 """Each condition for a known finding to explain a failure, with a catalogue of one finding."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

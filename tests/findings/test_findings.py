@@ -1,7 +1,5 @@
 """Test how anomalies become findings, and what accepting one covers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import StringIO
 from itertools import permutations

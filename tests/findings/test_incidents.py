@@ -1,7 +1,5 @@
 """When a later anomaly of a run begins another incident: one test for each rule of the module."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from failing_runs import ALL, POWER, crash, missed, outage, run

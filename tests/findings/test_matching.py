@@ -1,7 +1,5 @@
 """The rule for "the same", in hunts and in experiments. Nothing may vanish by it."""
 
-from __future__ import annotations
-
 import pickle
 import re
 from dataclasses import replace

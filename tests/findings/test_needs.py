@@ -1,7 +1,5 @@
 """What experiments show about the faults that a finding needs."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 
 import msgspec

@@ -1,7 +1,5 @@
 """Findings of earlier hunts are found again in the store, and runs are grouped by their reasons."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

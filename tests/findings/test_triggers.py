@@ -1,7 +1,5 @@
 """The trigger of an anomaly follows from how its operations lie against the faults."""
 
-from __future__ import annotations
-
 import pytest
 from timed_runs import NODES, fault, ns, op, timed_run
 

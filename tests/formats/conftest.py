@@ -1,7 +1,5 @@
 """Lets the tests of foreign histories share their random histories."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -6,8 +6,6 @@ at first; a read of nil is one whose value is not known, and fits any; tuples ar
 Another library than ours reads the file.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Random histories of small stores that mostly keep their promises, and sometimes do not."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from hypothesis import strategies as st

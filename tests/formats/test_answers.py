@@ -1,7 +1,5 @@
 """How operations end: misfit answers are refused, and those of known clients understood."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError

@@ -1,7 +1,5 @@
 """Histories of correct systems are never invalid, in whatever shape they are written."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Whatever a file holds, it is read or refused in one line: nothing else escapes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

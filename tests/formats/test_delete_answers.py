@@ -1,7 +1,5 @@
 """What a delete answers must fit the order of a history file, like any other answer."""
 
-from __future__ import annotations
-
 import json
 import random
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Numbers that are converted all at once are those that `int` gives."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

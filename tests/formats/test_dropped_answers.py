@@ -1,7 +1,5 @@
 """A file is not valid because parts of it were dropped, nor invalid for a mark of no answer."""
 
-from __future__ import annotations
-
 import random
 from itertools import combinations, permutations
 

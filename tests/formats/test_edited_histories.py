@@ -1,7 +1,5 @@
 """A history that was pasted or edited by hand gets a message that names the slip."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError

@@ -1,7 +1,5 @@
 """What Clojure's printer writes: all of it in fields that nobody reads, values where they count."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError

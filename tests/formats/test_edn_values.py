@@ -1,7 +1,5 @@
 """Values that differ in EDN differ in a history, and each is written as what it was."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What is written is read as the same history, in every format."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

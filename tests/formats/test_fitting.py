@@ -1,7 +1,5 @@
 """Checkers for an imported history are chosen by its operations, and the choice is reported."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fields that are not read are named, and their values are there for each row of the history."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

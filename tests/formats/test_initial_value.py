@@ -1,7 +1,5 @@
 """What registers held before the first operation: an option says it, or the first reads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The texts of isolation checkers, and the reports of etcd's robustness tests."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

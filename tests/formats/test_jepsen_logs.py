@@ -1,7 +1,5 @@
 """Logs of Jepsen as its versions write them, from 2014 on, and as people copy them."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError

@@ -1,7 +1,5 @@
 """What we export, Knossos and jepsen.independent judge as we do."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Jepsen's histories of data types get the verdicts that are known of them, by the file alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

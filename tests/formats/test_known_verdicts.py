@@ -1,7 +1,5 @@
 """Histories that nobody here wrote get the verdicts that are known of them."""
 
-from __future__ import annotations
-
 import pytest
 from public_histories import DATA, MISSING
 

@@ -1,7 +1,5 @@
 """Files that say things in their own way are neither passed nor accused by mistake."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Errors in imported histories name the file and the line."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError

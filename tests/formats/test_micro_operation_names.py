@@ -1,7 +1,5 @@
 """Transactions whose micro-operations are called `:read` and `:write`."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.formats import read_history, write_history

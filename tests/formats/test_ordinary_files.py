@@ -1,7 +1,5 @@
 """Fast readers of CSV and of JSON with extra fields give the same history, notes and errors."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """The forms in which people's own tools write a history give the operations of the usual form."""
 
-from __future__ import annotations
-
 import json
 import re
 import zipfile

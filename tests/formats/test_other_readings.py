@@ -1,7 +1,5 @@
 """What a test's folder says comes first, and an accusation must survive the other readings."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A user's own checker gets the operations as the file spells them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Jepsen's histories of queues, of locks, and of its kafka workload; and ours, written for it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The quick route reads whatever the exact one reads, and refuses whatever that refuses."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Importing small foreign histories: formats, assumptions, outcomes."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError

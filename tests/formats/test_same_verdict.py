@@ -1,7 +1,5 @@
 """A history that was exported and read back has the verdict that it had, from every checker."""
 
-from __future__ import annotations
-
 import pandas as pd
 import pyarrow.parquet as pq
 import pytest

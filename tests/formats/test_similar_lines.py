@@ -1,7 +1,5 @@
 """Lines that are read as columns say what the exact reader says of each, or are not taken."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Where histories come from: compressed files, standard input, the logs of several clients."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

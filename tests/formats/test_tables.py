@@ -1,7 +1,5 @@
 """Histories in CSV, tab-separated text and Excel workbooks."""
 
-from __future__ import annotations
-
 import random
 import re
 import sys

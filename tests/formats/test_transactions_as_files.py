@@ -1,7 +1,5 @@
 """Transactions come out of every format as they went in, by whatever route they are read."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest

@@ -1,7 +1,5 @@
 """Changes one JSON value somewhere in an input: bytes changed by chance are hardly ever JSON."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Any

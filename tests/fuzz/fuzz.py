@@ -4,8 +4,6 @@ Atheris changes inputs and keeps those that reach new code: libFuzzer has the op
 is kept where `-artifact_prefix` says; it belongs into the corpus once it is mended.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from random import Random

@@ -4,8 +4,6 @@ What may come out is a history, or a run with its verdicts, or the one error for
 line that names the place. Anything else is an exception here.
 """
 
-from __future__ import annotations
-
 import atexit
 import shutil
 import tempfile

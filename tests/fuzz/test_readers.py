@@ -1,7 +1,5 @@
 """The kept corpus, and small changes of it, through every reader: the short pass of `make fuzz`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

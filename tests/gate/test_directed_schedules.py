@@ -1,7 +1,5 @@
 """Each planted bug is found with its schedule, which a correct system survives."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

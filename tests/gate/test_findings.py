@@ -1,7 +1,5 @@
 """The measured part of benchmarks/findings.md, and when a finding counts as reproduced."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The gate in the simulator: it passes, fails and resumes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parts of the gate: required outcomes, stored results, and the remaining runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test when a failure counts as a released bug, and the table of `make recall`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Each generator by itself, in the simulator: what it gives, when, and to whom."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from typing import Any

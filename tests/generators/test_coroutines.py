@@ -1,7 +1,5 @@
 """Workloads that are written as `async def process`: what the coroutine is told, and when."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Test how hunts in emulated machines choose a rare state, and how long they continue from it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Test runs of many simulated seeds."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import multiprocessing

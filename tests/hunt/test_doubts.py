@@ -1,7 +1,5 @@
 """Test that a hunt exits with 0 only if it hunted."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 from itertools import count

@@ -1,7 +1,5 @@
 """`hunt --fail-fast`: a run ends its load at a proved violation, and the others are cancelled."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test how a hunt groups, stores and reports failures."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test the command `hunt`."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import product

@@ -5,8 +5,6 @@ data in each power cut, so nothing depends on luck. An overloaded machine can le
 without a verdict, so the test asserts what the outputs agree on, and not how many runs counted.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Many plans out of one: what varies is drawn each for itself, and what was asked for stays."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

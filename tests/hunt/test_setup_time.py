@@ -1,7 +1,5 @@
 """Installing and reading symbols stop a hunt's clock, and a hunt that overruns says why."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Which workloads a system speaks is asked of the system, and operations alike in name differ."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

@@ -1,7 +1,5 @@
 """A hunt finds a defect of the first start by its sweep, in a store that declares no files."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Finds out which tests run which lines, so that a mutant meets only tests that can notice it."""
 
-from __future__ import annotations
-
 import ast
 import json
 import sys

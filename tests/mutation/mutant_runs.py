@@ -5,8 +5,6 @@ Its importer reads the changed text instead of the file. So a mutant cannot be l
 however the process ends, and it does not matter that the installed package consists of links.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

@@ -1,7 +1,5 @@
 """Draws mutants at random from all that Cosmic Ray can make of some files."""
 
-from __future__ import annotations
-
 import ast
 import random
 import warnings

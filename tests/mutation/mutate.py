@@ -4,8 +4,6 @@ Cosmic Ray makes the mutants. Its own runner would write each into the checkout,
 in a new interpreter; `mutant_runs.py` keeps them in memory, and runs the tests that cover them.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -4,8 +4,6 @@ A test notices a mutant only if it runs the code in its own process. So tests th
 or hosts do not belong here, nor does code that only they reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A mutant reaches the tests through a link, and never the file."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The faults `admin` and `wipe`, which a system declares, and the crashes that join the first."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

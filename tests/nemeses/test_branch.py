@@ -1,7 +1,5 @@
 """Branches: what they need, and the faults that follow one."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults of systems with roles: whom they hit, and whom they leave alone."""
 
-from __future__ import annotations
-
 import pytest
 from scaling import scaled
 

@@ -1,7 +1,5 @@
 """The fault `cancel`: clients give up requests that are under way."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test the schedules in which one node has to catch up."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

@@ -1,7 +1,5 @@
 """Test the schedules in which each crash waits until the system serves again."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

@@ -1,7 +1,5 @@
 """A trap springs at a file operation, however the daemon writes."""
 
-from __future__ import annotations
-
 import pytest
 from one_daemon import output, running, under
 

@@ -1,7 +1,5 @@
 """Test the schedules in which one follower is damaged and then leads."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

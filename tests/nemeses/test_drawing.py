@@ -1,7 +1,5 @@
 """Schedules of every way to draw: whatever the seed, they can be carried out as they are."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

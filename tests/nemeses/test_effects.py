@@ -1,7 +1,5 @@
 """Faults are judged by what they do, whatever their name."""
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import fields, replace

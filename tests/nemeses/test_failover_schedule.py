@@ -1,7 +1,5 @@
 """Faults drawn for a failover, and the plans that get them by default."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The fault `failpoint`, on a daemon that answers the requests of gofail."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Every family of faults against a bed that keeps layers as the facets promise."""
 
-from __future__ import annotations
-
 import json
 import threading
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The faults `file-crash` and `file-power`: which call is held, and what a crash there leaves."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 from collections import Counter

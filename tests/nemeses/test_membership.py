@@ -1,7 +1,5 @@
 """Members that are removed and added again, through a system that takes its time."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The fault `reset`: the request is carried out, and its sender gets a reset."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The fault `thread-pause` on real processes: what it shows, and that it leaves nothing behind."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The table "What a peer sees" of docs/reference/faults.md is true on embedded hosts."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

@@ -4,8 +4,6 @@ It tests the last commit, and needs root and the standard library alone. With KE
 stays up afterwards. PYTEST_ADDOPTS is passed on.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

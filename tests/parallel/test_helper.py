@@ -1,7 +1,5 @@
 """The children of the helper share its imports, and otherwise behave like new interpreters."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """What holds for every chain of failovers, whatever its random choices and their weights are."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

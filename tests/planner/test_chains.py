@@ -1,7 +1,5 @@
 """Chains of failovers: which runs get them, what they consist of, and how they play."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count, pairwise
 

@@ -1,7 +1,5 @@
 """A hunt finds out how a system is built, and plans only what can happen there."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import count, product

@@ -1,7 +1,5 @@
 """Test how a hunt shares its time with the sweep of its default test; no hosts are started."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Some runs of a hunt fill the system with data, within what it and its hosts have room for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

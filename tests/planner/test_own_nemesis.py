@@ -1,7 +1,5 @@
 """A user's nemesis is planned like a built-in one with the same effects."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

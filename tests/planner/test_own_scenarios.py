@@ -1,7 +1,5 @@
 """Hunts play the scenarios of a user's system, and keep the rate of a user's workload."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

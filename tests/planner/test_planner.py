@@ -1,7 +1,5 @@
 """Test which runs a hunt on real nodes chooses; no hosts are started."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """The steps that bring each state about, and which situations and runs come first."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from itertools import count

@@ -1,7 +1,5 @@
 """What must work with any allowed version of a dependency; see `lowest_versions.sh`."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from pathlib import Path

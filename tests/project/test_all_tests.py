@@ -1,7 +1,5 @@
 """`make test-all`, in a small repository with a stand-in for make."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -1,7 +1,5 @@
 """`make test-changed`, in a small repository whose package is a link, as ours is."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The scripts of CI, in a repository of their own with a stand-in for make, and its skips."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`make compare-verdicts`, in a small repository whose package only has an exit code."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A module defines each of its names once: the second value would count for all of its code."""
 
-from __future__ import annotations
-
 import ast
 from collections import Counter
 from collections.abc import Iterator

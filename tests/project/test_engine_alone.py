@@ -3,8 +3,6 @@
 The import contract cannot show this, because it does not see what the catalogue loads by name.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Each import contract is seen to fail once: a gate that never closes is none."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

@@ -1,7 +1,5 @@
 """The wheel contains every package and data file, and works beside a user's own checkers/."""
 
-from __future__ import annotations
-
 import tomllib
 import zipfile
 from pathlib import Path

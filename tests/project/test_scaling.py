@@ -1,7 +1,5 @@
 """`--after-quick` runs what `--quick` leaves out or shortens."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

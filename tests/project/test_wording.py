@@ -1,7 +1,5 @@
 """Docstrings begin with a verb that says what a function does."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

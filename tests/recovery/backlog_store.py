@@ -1,7 +1,5 @@
 """A store with a backlog of orders, whose audits and progress reports come in many shapes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from recovery.order_store import Backlog, Orders, ReportedBacklog

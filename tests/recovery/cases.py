@@ -1,7 +1,5 @@
 """Runs of the defective store, and the strategies that generate them."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 
 from hypothesis import strategies as st

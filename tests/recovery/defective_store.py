@@ -4,8 +4,6 @@ All nodes share the data, and an operation that the defect hits has no effect. S
 right, and a verdict depends only on whether the store serves again in time.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from dataclasses import dataclass

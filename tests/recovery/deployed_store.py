@@ -4,8 +4,6 @@ None of these is a defect. They make a healthy store refuse requests, or hide wh
 so that a real defect is harder to tell from normal service.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """An eventually consistent store behind a load balancer, in which one replica falls behind."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from functools import partial

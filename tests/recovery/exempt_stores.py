@@ -1,7 +1,5 @@
 """Stores and workloads on both sides of the exemptions: correct ones, and broken lookalikes."""
 
-from __future__ import annotations
-
 from recovery.order_store import REFUSALS, Healthy, Orders, ShardedLeaders, SoldOut
 from recovery.shops import Shop
 

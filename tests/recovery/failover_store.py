@@ -5,8 +5,6 @@ others. So the defect begins with the first request after a kill, a pause or a p
 with the fault at the latest. Nothing is wrong after healing.
 """
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Stores that fail some requests, rightly or not."""
 
-from __future__ import annotations
-
 import random
 
 from recovery.order_store import Healthy

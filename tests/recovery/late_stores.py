@@ -1,7 +1,5 @@
 """Simulated stores whose final state is late, or is hidden behind a load balancer."""
 
-from __future__ import annotations
-
 import itertools
 import zlib
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Variants of the defective store that lose, delay or rightly refuse, and workloads for them."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import zlib

@@ -1,7 +1,5 @@
 """Runs of a store that stays partly broken after any kind of fault, and the strategy for them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from hypothesis import strategies as st

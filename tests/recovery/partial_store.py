@@ -1,7 +1,5 @@
 """The deployed store, with a defect that begins at a given time and fails a share of requests."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

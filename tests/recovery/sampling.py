@@ -1,7 +1,5 @@
 """How many generated cases a property gets. `RECOVERY_CASES=1000` sets the number for all."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """A simulated store with three shards, which behaves in one of several ways while n3 is down."""
 
-from __future__ import annotations
-
 import random
 import zlib
 

@@ -1,7 +1,5 @@
 """A user's workload of orders and audits, under several names, with and without declarations."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from splitbrain import Anomaly, Checker, Need, Verdict, Vocabulary, Workload

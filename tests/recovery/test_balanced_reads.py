@@ -1,7 +1,5 @@
 """Behind a load balancer, keys are read until each server has answered."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The comparison of shares, on made-up histories, and its test against plain enumeration."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """An exemption needs evidence. A guess makes the run unknown, and says what to declare."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A tolerated fault stays until every shard has failed over, in simulated runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Test what the final phase reads and retries, in which order, and whom it must not accuse."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import product
 

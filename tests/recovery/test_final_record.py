@@ -1,7 +1,5 @@
 """Test the record of the final phase."""
 
-from __future__ import annotations
-
 from splitbrain.service.record import FinalRecord
 
 

@@ -1,7 +1,5 @@
 """A verdict on a backlog depends on how fast it drains, not on how replies and reports look."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Verdicts on generated defects. With `RECOVERY_CASES=1000`, each property gets so many cases."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """A load balancer hides no diverged replica, as long as the client says who has answered."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Verdicts on generated defects that last only while a tolerated fault stays."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Verdicts on stores that stay partly broken. `RECOVERY_CASES=1000` gives each so many cases."""
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import replace

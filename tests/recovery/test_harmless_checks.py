@@ -1,7 +1,5 @@
 """Retries and comparisons of replicas give a healthy system no reason to fail."""
 
-from __future__ import annotations
-
 import pytest
 from recovery.late_stores import make_plan
 

@@ -1,7 +1,5 @@
 """Following the faults of a run takes the same work for each, however many came before."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A backlog is draining while anything about it changes, whatever the shape or wording."""
 
-from __future__ import annotations
-
 import pytest
 from recovery.defective_store import BOUND_S
 from recovery.late_stores import make_plan

@@ -1,7 +1,5 @@
 """Final reads are repeated for a user's checker only if that could mend its verdict."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

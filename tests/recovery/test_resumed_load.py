@@ -1,7 +1,5 @@
 """A load continues exactly where it was cut off."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from splitbrain.controller.clients.event_interpreter import UnfinishedPhase

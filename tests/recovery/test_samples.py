@@ -1,7 +1,5 @@
 """The samples of the final phase: what they cost, and whom their haste must not accuse."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

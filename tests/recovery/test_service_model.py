@@ -1,7 +1,5 @@
 """What the model of a run's service concludes from small histories."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from timed_runs import fault, op, timed_run

@@ -1,7 +1,5 @@
 """No system is accused before the time is over that it may take to settle."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A lock must be granted again after its confirmed release."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

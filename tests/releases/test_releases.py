@@ -31,8 +31,6 @@ each with `--time-limit 5 --rate 50 --seed 1`:
                 recorded, with a pause among them; then the daemon gets SIGHUP
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

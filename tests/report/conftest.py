@@ -1,7 +1,5 @@
 """Sample results for report tests: reference Raft on five hosts with a stale read."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each unknown run gets advice, and that leads to a place which answers it."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import Checker, Verdict

@@ -1,7 +1,5 @@
 """The full report puts any statistics of a checker into words, and cuts none off."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import StringIO
 

@@ -1,7 +1,5 @@
 """Test the Markdown summary, JUnit, plot and trace files."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A mistake in a user's client or checker can be located from the report alone."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The clues about an anomaly: unusual log lines, and what faults did to files."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

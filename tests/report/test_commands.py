@@ -1,7 +1,5 @@
 """Commands in reports can be pasted, whatever a path holds."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

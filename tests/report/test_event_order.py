@@ -1,7 +1,5 @@
 """Reports list no possible effect before its cause, although both have uncertain times."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.report.explanation.event import Event, EventKind, Source, in_order

@@ -1,7 +1,5 @@
 """The tables of figures that a report shows."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 from rich.console import Console

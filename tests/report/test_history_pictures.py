@@ -1,7 +1,5 @@
 """Test the pictures that need no traces: of thin-air reads, wrong totals and diverged views."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

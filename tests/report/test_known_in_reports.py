@@ -1,7 +1,5 @@
 """Reports say what kind a known finding is, and give a next step that fits it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What reports pick from the logs of a failed test, and when they say that a daemon was down."""
 
-from __future__ import annotations
-
 import pytest
 from page_runs import kill
 

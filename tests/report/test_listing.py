@@ -1,7 +1,5 @@
 """The tables of `splitbrain list` and `splitbrain doctor`."""
 
-from __future__ import annotations
-
 from splitbrain.report.terminal.listing import show_doctor, show_listing
 
 COMMAND = "apt-get install --no-install-recommends openssh-server nftables iproute2 util-linux"

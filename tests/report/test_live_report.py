@@ -1,7 +1,5 @@
 """Test the progress report of a running run."""
 
-from __future__ import annotations
-
 import errno
 import io
 import re

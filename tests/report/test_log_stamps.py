@@ -1,7 +1,5 @@
 """Padding and colours hide neither the time nor the text of a log line."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.analysis.node_time import NodeTime, dated_lines

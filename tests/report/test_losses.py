@@ -1,7 +1,5 @@
 """The report of a loss: its size, the fault that lies between, outages, and unknown outcomes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Test the JSON output of results."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields
 

@@ -1,7 +1,5 @@
 """Test message diagrams: their selection of messages, as text and as SVG."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test that all reports of a run tell the same, and that a small terminal ends with the reason."""
 
-from __future__ import annotations
-
 import html
 import re
 import shlex

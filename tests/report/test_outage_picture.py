@@ -1,7 +1,5 @@
 """The picture of an outage counts what the outage affected, however its anomaly is worded."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgspec

@@ -1,7 +1,5 @@
 """Test the pictures of anomalies, on small traces and histories that checkers have judged."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reports begin with the reason for a verdict, and stay short where people read only the end."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -1,7 +1,5 @@
 """Recount the figures of reports from random histories, with more losses than a report shows."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test the final terminal report against golden files and control characters."""
 
-from __future__ import annotations
-
 import cProfile
 import os
 import re

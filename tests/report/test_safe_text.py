@@ -1,7 +1,5 @@
 """Test the escaping and shortening of foreign text."""
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

@@ -1,7 +1,5 @@
 """The default report stays within its rows, whatever it has to tell, and says what to do next."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

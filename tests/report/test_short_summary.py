@@ -1,7 +1,5 @@
 """The default report of hunts and series. The summaries are literal, so no random draw matters."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

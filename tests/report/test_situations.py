@@ -1,7 +1,5 @@
 """What a hunt's report says in a terminal about its table of situations."""
 
-from __future__ import annotations
-
 from rich.console import Console, Group
 
 from splitbrain.coverage import summary

@@ -1,7 +1,5 @@
 """The table and the index of a pytest suite, for made-up results."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the summary of several results."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

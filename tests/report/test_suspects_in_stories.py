@@ -1,7 +1,5 @@
 """Stories show the suspected faults, and the table of an outage covers all of it."""
 
-from __future__ import annotations
-
 import pytest
 from failing_runs import hunted, missed, run
 from timed_runs import fault, ns, op, timed_run

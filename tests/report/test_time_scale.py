@@ -1,7 +1,5 @@
 """Test the mapping of times to columns."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Test the timeline of operations against expected drawings."""
 
-from __future__ import annotations
-
 import textwrap
 from itertools import pairwise
 

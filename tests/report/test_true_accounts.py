@@ -1,7 +1,5 @@
 """Test that no sentence of an account, and no order, contradicts what happened in the simulator."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test printed accounts against what real servers have logged about themselves."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Test that reports claim no more than the evidence has: of nodes, values, times and counts."""
 
-from __future__ import annotations
-
 import io
 import json
 from dataclasses import replace

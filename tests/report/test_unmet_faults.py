@@ -1,7 +1,5 @@
 """A fault that the system never met is shown as such by every report, and by hunts."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test the account of a run, and the steps around an anomaly: each is in the evidence."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The optional members of a system are read once; odd ones are ignored with a warning."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An attached service is unfit for another run if some part of it does not serve at the end."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

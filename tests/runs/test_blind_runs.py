@@ -1,7 +1,5 @@
 """Whole runs whose load never reads its writes, or whose clients all reach one node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rolling restarts, and the way from one's own build to another and back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock

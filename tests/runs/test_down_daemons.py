@@ -1,7 +1,5 @@
 """A daemon that stays down is an anomaly, and no part of a run waits for it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The reference Raft on embedded hosts under each kind of fault that a correct system survives."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The main job on embedded hosts: Raft judged under faults, and nothing left whatever happens."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 The simulator takes the place of the machine: it is as exact, and much faster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -1,7 +1,5 @@
 """A whole run on a cluster without hosts: whatever goes wrong, it heals, keeps and judges."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

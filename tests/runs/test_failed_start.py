@@ -1,7 +1,5 @@
 """A start that fails is reported with its cause alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

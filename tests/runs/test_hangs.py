@@ -1,7 +1,5 @@
 """Agents and users' code that hang: the run ends, heals what it can, and says what was stuck."""
 
-from __future__ import annotations
-
 import bdb
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A run names the known findings that explain its anomalies, and how to avoid them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Data directories and core dumps of embedded hosts get into the run, up to a size."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Nodes are called as their cluster calls them, before a run as in it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

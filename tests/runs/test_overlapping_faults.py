@@ -4,8 +4,6 @@ One run has all pairs that begin with the same kind, one after the other. Every 
 and be healed, no command may time out, and nobody may be accused.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

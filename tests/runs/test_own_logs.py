@@ -1,7 +1,5 @@
 """The log files that a daemon names are those of this run, and all of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ The product runs on a machine made for the test: a network namespace with an upl
 route leads there, and whose packets are counted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Correct servers with unusual habits are valid, and one that cannot read its old keys is not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`--replay`: where a plan is done again unchanged, what comes of it must be the same."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Plans of systems with roles, before there are hosts."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import At, ConnectedClient, DaemonSpec, Fault, Ok, Role, Schedule, System

@@ -1,7 +1,5 @@
 """`--stop-on-violation`: the load ends when the journal proves a violation, and not before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

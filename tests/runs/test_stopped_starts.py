@@ -1,7 +1,5 @@
 """A run that is stopped ends soon, wherever its start stands, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import threading
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a system may say besides: steps after the start, questions to hosts, lines of its logs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import MappingProxyType
 

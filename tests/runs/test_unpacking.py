@@ -1,7 +1,5 @@
 """Archives of nodes and of other people yield only files, below the directory, within a limit."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 

@@ -1,7 +1,5 @@
 """A system's own order of nodes in an upgrade."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which paths an upgrade takes, which it refuses, and what proves that nodes ran a build."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

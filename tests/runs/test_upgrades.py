@@ -1,7 +1,5 @@
 """Nodes are upgraded to another release of their system while clients use it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A schedule that the user wrote must happen as written; a stored one repeats as it ran."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Later commands find the result of a finished shrink, by its run or by its finding's name."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """A run on a crash image has its fault in a step of its own."""
 
-from __future__ import annotations
-
 from splitbrain.core.crash_states import JudgeRecovery, Layout, Recover, RestoreImage
 from splitbrain.core.run import Plan
 from splitbrain.core.script import Call, End, Script, SourceLine

@@ -1,7 +1,5 @@
 """Test the pytest cases that `splitbrain new test` writes."""
 
-from __future__ import annotations
-
 import re
 import runpy
 import shutil

@@ -1,7 +1,5 @@
 """Test shrinking and rechecking on real nodes, with scripted runs in virtual time."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from dataclasses import replace

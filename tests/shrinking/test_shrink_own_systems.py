@@ -1,7 +1,5 @@
 """Test shrinking with the user-defined system of docs/clusters/simulator.md."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

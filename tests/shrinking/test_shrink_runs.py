@@ -1,7 +1,5 @@
 """Test shrinking of simulated runs."""
 
-from __future__ import annotations
-
 import functools
 import io
 import itertools

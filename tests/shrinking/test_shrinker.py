@@ -1,7 +1,5 @@
 """Test the shrinker with oracles that fail by a rule."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from dataclasses import replace

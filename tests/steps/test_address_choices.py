@@ -1,7 +1,5 @@
 """Which address a driver gets, and what the run is told of it. Nothing here connects."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import nullcontext
 from unittest.mock import MagicMock, Mock

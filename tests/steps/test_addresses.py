@@ -1,7 +1,5 @@
 """A test's own drivers: against servers on loopback, and in whole runs on embedded hosts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import selectors

@@ -1,7 +1,5 @@
 """The types of `cluster.aio` agree with the blocking interface that it mirrors."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """With `cluster.aio`, steps block neither the event loop nor each other."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

@@ -1,7 +1,5 @@
 """What leaving a block raises, for a run that takes each step and has a given result."""
 
-from __future__ import annotations
-
 from contextlib import closing, nullcontext, suppress
 from unittest.mock import MagicMock, Mock
 

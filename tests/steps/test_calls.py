@@ -1,7 +1,5 @@
 """Which steps the calls of a test send, for those that the simulator cannot take."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import signal

@@ -1,7 +1,5 @@
 """What the block of a shared cluster says after each test, without a pytest around it."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.script import SourceLine, read_transcript

@@ -1,7 +1,5 @@
 """When a test's client reconnects, and which process a recorded operation belongs to."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """What the steps for clients wait for and record, with a clock and a load that the test moves."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """How a run starts on a crash image and checks the system, on hosts that are made up."""
 
-from __future__ import annotations
-
 import tarfile
 from types import SimpleNamespace
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """When the calls of a test or of a replay begin, and which times they are stored with."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

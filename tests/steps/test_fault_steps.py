@@ -1,7 +1,5 @@
 """What a test is told of armed faults and of daemons that do not come back, on made-up hosts."""
 
-from __future__ import annotations
-
 import math
 from types import SimpleNamespace
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """`cluster.finish()` has the run judged up to there, and leaves the cluster to the test."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import GuardWarning, WaitTimeoutError

@@ -1,7 +1,5 @@
 """The limits of some guards: idle faults, outcomes that say nothing, and errors in threads."""
 
-from __future__ import annotations
-
 import copy
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A message gets the test's own line, and never one of a library."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Faults at one message, between a worker and its server, and from the test's own drivers."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A test with an ordinary mistake fails or warns, with a message that names the mistake."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """What `cluster.start` does with daemons that come up, hang or exit, on hosts that are made up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock

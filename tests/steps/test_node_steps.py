@@ -1,7 +1,5 @@
 """How long the waits for leaders, logs and settling last on a slow cluster, and what they say."""
 
-from __future__ import annotations
-
 import threading
 from types import SimpleNamespace
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A test operates the cluster: what needs no hosts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import msgspec

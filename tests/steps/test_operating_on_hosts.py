@@ -1,7 +1,5 @@
 """A test operates real daemons: files, commands, settings, starts, armed faults and signals."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Which of a test's operations a run refuses, before it sends or records them."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Tests that bring their own driver: no workload, recorded operations, and waits despite errors."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

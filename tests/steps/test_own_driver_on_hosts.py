@@ -1,7 +1,5 @@
 """Without a workload, the logs and the daemons of a real server still decide."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Each thread is a state machine: what it has begun, such as faults and operations
 steps it can take next. `STEP_SEEDS=300` tries more seeds.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -1,7 +1,5 @@
 """What a test of steps learns about recovery: with stopped nodes, its own calls, or few steps."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import nullcontext, suppress
 

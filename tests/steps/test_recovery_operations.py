@@ -1,7 +1,5 @@
 """The reads and writes with which a run checks a system after a crash."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 from unittest.mock import Mock

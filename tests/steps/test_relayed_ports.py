@@ -1,7 +1,5 @@
 """Which ports of a node the relay listens on, and what it says of the others. Nothing connects."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Objectives of a block, a run and a system are judged, stored and repeated, in the simulator."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 

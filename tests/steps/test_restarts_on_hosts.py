@@ -1,7 +1,5 @@
 """What a test sees of real daemons that restart, or fail to."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """What a run makes of its test before the first step: changed daemons, leaders, the channel."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass
 from unittest.mock import Mock

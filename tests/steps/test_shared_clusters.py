@@ -1,7 +1,5 @@
 """Tests that share the cluster of a fixture, and `--splitbrain-repeat`."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

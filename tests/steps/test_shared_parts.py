@@ -1,7 +1,5 @@
 """On a shared cluster, each test has its own verdict, warnings and part of the run."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

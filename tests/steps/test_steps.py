@@ -1,7 +1,5 @@
 """The calls of a `splitbrain.start` block do what they say, in the simulator."""
 
-from __future__ import annotations
-
 import time
 import typing
 

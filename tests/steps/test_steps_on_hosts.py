@@ -1,7 +1,5 @@
 """Blocks on embedded hosts, and in a separate pytest that is debugged, interrupted or killed."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """How a block ends, and what its stored run shows, replays and shrinks to."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

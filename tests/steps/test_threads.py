@@ -1,7 +1,5 @@
 """Steps from several threads block no other, change no verdict, and can be replayed."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Two clusters of one system in one run, as roles: each has its own members and its own leader."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, suppress
 from http.client import HTTPConnection

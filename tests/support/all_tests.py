@@ -6,8 +6,6 @@ part reached counts as not run. What has not run for the longest time comes firs
 sittings get around to every part even if the commit changes between them.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

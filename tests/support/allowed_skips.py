@@ -4,8 +4,6 @@ A skip is right on a laptop that lacks a database. In CI it would leave a featur
 anybody noticing, above all where the product's own probe decides it.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """Runs a campaign of simulated seeds as `run --test-count` does, without its output."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Edited test files and the nearest others always run. Further files get the time 
 those, pytest-testmon leaves out each test that has passed before and executed no changed function.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

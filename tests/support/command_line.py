@@ -1,7 +1,5 @@
 """Run a command in this process, since starting Python takes longer than most tests."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import subprocess

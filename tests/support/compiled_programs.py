@@ -1,7 +1,5 @@
 """Compile the small programs of `testdata/programs`, and find their lines."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Start a Dask cluster of separate programs on loopback."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

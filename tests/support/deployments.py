@@ -1,7 +1,5 @@
 """A deployment for tests of the nemesis `upgrade` that have no system."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from splitbrain.core.host import Topology

@@ -1,7 +1,5 @@
 """Releases of empty files, with which runs can be prepared without fetching a database."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Functions for the tests of executors, importable by workers."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Builds runs with faults and anomalies at given times, and hunts that have seen them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run headless Chromium in an isolated network namespace."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ nothing is downloaded. A test that is marked `vagrant` needs no mark `wheel`.
 `plain_project` has only what `pip install "splitbrain[pytest]"` gives to a new user without Go.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Hosts whose daemons and clock a test decides, for the steps that the simulator cannot take."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from types import SimpleNamespace
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Stored runs whose file operations a test makes up, for the sweep of files without hosts."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

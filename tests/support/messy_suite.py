@@ -1,7 +1,5 @@
 """A suite in random order, whose tests each leave a mess after asserting that they find none."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

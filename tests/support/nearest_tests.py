@@ -5,8 +5,6 @@ constants and files other than Python. So this follows names in the text instead
 another if it imports it, or has its name in a string, as the catalogue and `python -m` do.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """A pytest plug-in that gives embedded hosts the oldest Python that nodes may have."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.embedded.cluster import Embedded

@@ -1,7 +1,5 @@
 """One embedded host with a daemon of the test's own, and a fault on it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

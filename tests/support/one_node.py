@@ -1,7 +1,5 @@
 """Start one embedded node of a supported database, for tests of its client."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """A stand-in system that has nothing but clients, and what client processes get for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.controller.clients.client_process import Assignment

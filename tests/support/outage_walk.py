@@ -1,7 +1,5 @@
 """The length of an outage by brute force."""
 
-from __future__ import annotations
-
 
 def walk_outage(requests, first, last, paused):
     """Return the longest outage, second by second. requests: (start, end or None, outcome)."""

@@ -1,7 +1,5 @@
 """Compares a sample of output in the manual with what the command prints today."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

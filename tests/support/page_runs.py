@@ -1,7 +1,5 @@
 """Small runs for tests of the report page."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

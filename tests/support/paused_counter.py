@@ -1,7 +1,5 @@
 """The race of `counter.c` under `thread-pause`, on any kind of cluster."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

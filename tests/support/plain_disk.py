@@ -1,7 +1,5 @@
 """Random records of file operations, and a brute force that copies whole files to follow them."""
 
-from __future__ import annotations
-
 import copy
 import posixpath
 import random

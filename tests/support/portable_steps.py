@@ -1,7 +1,5 @@
 """One test with steps, which the tests of each kind of cluster run unchanged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 TEST = """

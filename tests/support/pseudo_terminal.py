@@ -1,7 +1,5 @@
 """Runs a program in a pseudo-terminal, and types into it as a user would."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

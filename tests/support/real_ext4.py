@@ -7,8 +7,6 @@ It mounts, so it must run in a mount namespace of its own:
 It prints as JSON how many files compare with the model in each way.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import json

@@ -4,8 +4,6 @@ Each commit has a folder, and each machine a file in it, so copying folders merg
 A line is a JSON list: the case, its outcome, its seconds, and when it ended.
 """
 
-from __future__ import annotations
-
 import json
 import platform
 import time

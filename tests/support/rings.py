@@ -1,7 +1,5 @@
 """The rings of the source, as the import contract in pyproject.toml defines them."""
 
-from __future__ import annotations
-
 import runpy
 import tomllib
 from pathlib import Path

@@ -4,8 +4,6 @@ After each test the new temporary folders are searched, so that runs of other pr
 Runs that the test has copied or damaged are left out, as are those whose checks were cut short.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

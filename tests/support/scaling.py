@@ -3,8 +3,6 @@
 Tests that assert what their examples included need all of them, and use a plain number.
 """
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path

@@ -5,8 +5,6 @@ daemons can serve the next run, and gives that run unused keys. After a run that
 cluster is removed, so that one failure does not cause another.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A hunt for any kind of cluster, which ends with its first run in which a kill took hold."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A simulated store of registers and sets that can fall ill when a node is restarted."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ It taps the simulated nodes, network, disks and clocks, and knows nothing of the
 of how reports find their events. A sentence that it cannot read counts as false.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

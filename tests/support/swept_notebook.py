@@ -1,7 +1,5 @@
 """A tiny durable store for the tests of the sweep of files. Each bug is one small change."""
 
-from __future__ import annotations
-
 import socket
 
 import splitbrain as sb

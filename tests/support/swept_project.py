@@ -1,7 +1,5 @@
 """A folder with one test, which a pytest session of its own sweeps."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A tiny system for the tests of the sweep: a store with lists, and a worker that takes jobs."""
 
-from __future__ import annotations
-
 import socket
 
 import splitbrain as sb

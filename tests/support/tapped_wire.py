@@ -1,7 +1,5 @@
 """Connections to one node, as the packets that its tap gets."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

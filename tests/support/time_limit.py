@@ -4,8 +4,6 @@ Unlike with `--session-timeout`, running out of time is no failure, and pytest-t
 it has recorded. A test that has begun always runs to its end.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

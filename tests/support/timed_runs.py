@@ -1,7 +1,5 @@
 """Builds the evidence of a run from operations, faults and phases at given seconds."""
 
-from __future__ import annotations
-
 from splitbrain.core.evidence import CLIENTS_FACT, Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, Phase

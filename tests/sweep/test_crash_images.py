@@ -1,7 +1,5 @@
 """The images that crashes leave: the rules by example, and a comparison with a brute force."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The model of power cuts leaves what a real ext4 leaves. `real_ext4.py` has the method."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Test which replies count as having come before their sync."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.file_operations import FileOperation, FileRecord

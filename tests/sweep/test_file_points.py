@@ -1,7 +1,5 @@
 """Where nodes crash at once, what the history then holds, and which suspects share a trial."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The points and the images of a recorded run, and what a sweep says that it has left out."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Sweeps of file operations, on a store with planted bugs and on its correct form."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 

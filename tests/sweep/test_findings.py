@@ -1,7 +1,5 @@
 """From tries to outcomes, windows and accepted findings."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Which exceptions count as the error of a broken connection."""
 
-from __future__ import annotations
-
 import errno
 import http.client
 import sqlite3

@@ -1,7 +1,5 @@
 """Images are screened and tried as plain runs, without a test."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

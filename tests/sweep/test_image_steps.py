@@ -1,7 +1,5 @@
 """What the plan of a run on crash images holds."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """How many tries run side by side, on a machine whose load and clock the test decides."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from dataclasses import replace
 from types import SimpleNamespace

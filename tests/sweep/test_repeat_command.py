@@ -1,7 +1,5 @@
 """The command that repeats a trial has the options that a project may need, and no others."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.pytest_plugin.sweeping.swept import drop_unneeded_options

@@ -1,7 +1,5 @@
 """A node's side of restoring an image."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The run of a screening holds all its images, so it is kept only to explain a failure."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

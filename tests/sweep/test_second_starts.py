@@ -1,7 +1,5 @@
 """After a crash, a daemon that exits gets a second start. One that hangs gets none."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A whole sweep without processes or hosts: its repeats, its files, and when it must not pass."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Whole sweeps, each in a pytest session of its own."""
 
-from __future__ import annotations
-
 import re
 import signal
 from xml.etree import ElementTree as ET

@@ -1,7 +1,5 @@
 """The places that are read from programs, compared with what other readers of DWARF say."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The actor system in virtual time: its workloads stay clean, whatever befalls its nodes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Client programs answer JSON lines; any failure of theirs leaves the outcome unknown."""
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Outcomes of failed operations, and whether the connection is kept."""
 
-from __future__ import annotations
-
 import time
 from typing import ClassVar
 

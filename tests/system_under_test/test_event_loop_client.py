@@ -1,7 +1,5 @@
 """Outcomes of clients whose library needs an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

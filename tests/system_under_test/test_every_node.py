@@ -1,7 +1,5 @@
 """Queries to all nodes at once, and whether they follow one leader."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

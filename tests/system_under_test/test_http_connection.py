@@ -1,7 +1,5 @@
 """`splitbrain.HTTPConnection` gives the same answers and errors as that of `http.client`."""
 
-from __future__ import annotations
-
 import http.client
 import io
 import socket

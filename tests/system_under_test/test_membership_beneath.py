@@ -1,7 +1,5 @@
 """Other systems whose nodes know by a member beneath who is there."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

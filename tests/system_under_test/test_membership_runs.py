@@ -1,7 +1,5 @@
 """Members in the simulator: correct ones stay clean, and each planted bug is found."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

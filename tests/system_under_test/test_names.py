@@ -1,7 +1,5 @@
 """Names that encode values."""
 
-from __future__ import annotations
-
 import re
 
 from hypothesis import given

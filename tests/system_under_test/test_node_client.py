@@ -1,7 +1,5 @@
 """Conversations over TCP: what is definite, what is not, and who is asked."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Pushes to clients that also listen: simulated, and over TCP."""
 
-from __future__ import annotations
-
 import json
 import queue
 import signal

@@ -1,7 +1,5 @@
 """JSON by msgspec on the controller: what nodes make of it by the standard library, and no more."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

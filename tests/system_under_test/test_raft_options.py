@@ -1,7 +1,5 @@
 """Options of the reference Raft are checked when it is made, before any host is there."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

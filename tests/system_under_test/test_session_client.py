@@ -1,7 +1,5 @@
 """The client that asks again: one effect at most, and doubt stays doubt."""
 
-from __future__ import annotations
-
 from splitbrain.core.client import Answer, Fail, Info, NoReply, Ok, Unreachable
 from splitbrain.system_under_test.reference.session_client import SessionClient
 

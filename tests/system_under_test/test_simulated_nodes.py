@@ -1,7 +1,5 @@
 """What the simulator makes of a user's own nodes, who may do with their records what they like."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Options of the reference store are checked when it is made, before any host is there."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The store in virtual time: its workloads stay clean, and its planted bugs are found."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

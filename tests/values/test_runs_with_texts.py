@@ -1,7 +1,5 @@
 """Runs whose clients get texts: who gets them, and what the verdicts say."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Texts against a reader that has kept all that were written, and the bounds of their sizes."""
 
-from __future__ import annotations
-
 import json
 import random
 import tracemalloc

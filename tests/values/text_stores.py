@@ -1,7 +1,5 @@
 """Systems and workloads as users write them, for the tests of values."""
 
-from __future__ import annotations
-
 import threading
 
 from splitbrain import Fail, Ok, System

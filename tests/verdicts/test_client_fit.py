@@ -1,7 +1,5 @@
 """Test that a client that was written for another workload is never an anomaly."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

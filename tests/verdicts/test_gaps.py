@@ -1,7 +1,5 @@
 """What a run could not do, and what that does to its verdict."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

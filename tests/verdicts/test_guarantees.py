@@ -1,7 +1,5 @@
 """The level that a workload is checked for follows from the system's settings."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from pathlib import Path

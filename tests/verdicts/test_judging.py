@@ -1,7 +1,5 @@
 """What judges a run as a whole: no checker hides another, and none is asked with other limits."""
 
-from __future__ import annotations
-
 import gc
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What is done piece by piece for long runs gives what is done at once for short ones."""
 
-from __future__ import annotations
-
 import errno
 import os
 import pickle

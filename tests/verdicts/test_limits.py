@@ -3,8 +3,6 @@
 Each test runs the command and reads from the kernel what the process and its children used.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`judge` on lists of `op(...)` and on stored runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import UsageError, judge, load_evidence, op

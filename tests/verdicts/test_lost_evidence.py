@@ -1,7 +1,5 @@
 """A run that lost evidence is never valid: whatever is removed from it, and whoever looks at it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

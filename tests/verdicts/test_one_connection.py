@@ -1,7 +1,5 @@
 """Test that missed data says so if only one connection missed it."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

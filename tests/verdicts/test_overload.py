@@ -1,7 +1,5 @@
 """Overload excuses an anomaly only if it says "too late", and the overload was at that time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

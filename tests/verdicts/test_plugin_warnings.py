@@ -1,7 +1,5 @@
 """Warnings about users' code that raises, proves nothing, or is never used."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The table of rules is complete, and every output names the rules that applied."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import replace

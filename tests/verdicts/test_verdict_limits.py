@@ -1,7 +1,5 @@
 """What turns the verdict of a checker into unknown, and what must never be lost by that."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A run can be handed over as a ZIP file or a folder, and the command on its page works."""
 
-from __future__ import annotations
-
 import html
 import re
 import shlex

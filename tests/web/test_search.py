@@ -1,7 +1,5 @@
 """Searches over all runs of a store."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.coverage.coverage import RunCoverage

@@ -1,7 +1,5 @@
 """The server gives the store's runs to this machine, and nothing else to anybody."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The store's table and a running test, as people see them."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 import time

@@ -1,7 +1,5 @@
 """The page of a hunt, and the lines that it shares with the terminal."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Each is the correct server of `racy_server`, with one defect that needs no fault.
 """
 
-from __future__ import annotations
-
 import copy
 
 from racy_server import PRIMARY, Node, RacyServer

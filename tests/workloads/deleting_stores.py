@@ -1,7 +1,5 @@
 """Correct systems with `delete`, as users wrote them before `register` deleted."""
 
-from __future__ import annotations
-
 import threading
 
 from splitbrain import Fail, Ok, System

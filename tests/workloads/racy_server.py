@@ -5,8 +5,6 @@ a lock during that pause, and the broken one does not; nothing else differs. n1 
 logs each step before it answers, so no crash loses anything. Other nodes pass requests on to it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 
 from splitbrain.core.operation import OPENING_BALANCES

@@ -1,7 +1,5 @@
 """Drives a workload's generator against an object that knows who asks; operations overlap."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from splitbrain.core.client import Fail, Info, Ok, Reply

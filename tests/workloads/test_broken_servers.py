@@ -1,7 +1,5 @@
 """With default options every workload finds a plain mistake, and passes the server without it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The default load makes operations overlap, and a run without overlaps says so."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Workloads of data types, each against a store that keeps its promise and one that does not."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The last questions are answered wherever the one node is that answers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

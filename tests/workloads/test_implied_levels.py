@@ -1,7 +1,5 @@
 """What is invalid at one level is invalid at every level that implies it, on random histories."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

@@ -1,7 +1,5 @@
 """The list-append workload, against a store that keeps its promise and one that does not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from splitbrain.core.client import Ok, Reply

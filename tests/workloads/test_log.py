@@ -1,7 +1,5 @@
 """The log workload, against logs that keep what they are given and logs that do not."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The mutex workload, against locks that exclude each other's holders and locks that do not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """New names for the keys of a workload: the system sees them, and the workload does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Loads return to keys of all ages, with bounded memory and histories that stay checkable."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A workload that is ordinary code, in runs, replays, shrinking and hunts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

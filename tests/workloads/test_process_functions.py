@@ -1,7 +1,5 @@
 """A workload whose clients are ordinary functions, without a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections import Counter

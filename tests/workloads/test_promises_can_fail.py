@@ -1,7 +1,5 @@
 """No workload, at any level, passes a store that loses data, stays diverged or invents values."""
 
-from __future__ import annotations
-
 from typing import get_args, get_type_hints
 
 import broken_stores

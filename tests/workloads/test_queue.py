@@ -1,7 +1,5 @@
 """The queue workload, against queues that keep what they promise and queues that do not."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Clients that only read, and clients that outwait a fault."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

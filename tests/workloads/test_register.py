@@ -1,7 +1,5 @@
 """The register workload: what it asks of a system, by a model of one, in the simulator."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """The deletes that `register` adds by itself spoil no verdict of a correct system."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

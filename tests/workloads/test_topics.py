@@ -1,7 +1,5 @@
 """The workload `topics`: who subscribes, who publishes, and what its runs come to."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the watchers of the workload `watch` ask for."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A workload that a system would fail by its nature is refused, with the one that suits it."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.errors import UsageError

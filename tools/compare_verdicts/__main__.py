@@ -1,7 +1,5 @@
 """The entry point of `python -m compare_verdicts`."""
 
-from __future__ import annotations
-
 import sys
 
 from compare_verdicts.command import main

@@ -1,7 +1,5 @@
 """Keeps the judgements of one version of the sources, by the definition of each case."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from pathlib import Path

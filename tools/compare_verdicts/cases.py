@@ -1,7 +1,5 @@
 """An input that both commits judge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

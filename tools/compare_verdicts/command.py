@@ -1,7 +1,5 @@
 """The command line, and the loop that gives each case to both sides."""
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import shlex

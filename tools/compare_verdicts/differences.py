@@ -1,7 +1,5 @@
 """Compares the two judgements of each case, and words the result."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

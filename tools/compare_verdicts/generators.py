@@ -7,7 +7,6 @@ be picklable, and its `repr` must show all of it, as that of a dataclass does.
 
 # mypy: disable-error-code="import-not-found"
 # The modules of the tests have no types.
-from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Mapping, Sequence

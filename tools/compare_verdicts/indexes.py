@@ -5,8 +5,6 @@ its exit code is its verdict. It gets an empty folder in place of `NEW_FOLDER`; 
 there, they supply the anomalies and rules.
 """
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import json

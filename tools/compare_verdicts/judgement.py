@@ -1,7 +1,5 @@
 """What one commit made of one case, in a form that does not depend on the commit."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any

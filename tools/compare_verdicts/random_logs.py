@@ -6,7 +6,6 @@ the order of reports and the distances between them, so the snippets are few and
 
 # mypy: disable-error-code="import-not-found"
 # The modules of the tests have no types.
-from __future__ import annotations
 
 import random
 from dataclasses import dataclass

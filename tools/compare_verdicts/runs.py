@@ -1,7 +1,5 @@
 """Simulated runs. Their definitions hold only plain values, which every commit can read."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from importlib import import_module

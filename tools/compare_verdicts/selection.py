@@ -1,7 +1,5 @@
 """Chooses the cases of a comparison by name and number."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Iterator, Sequence

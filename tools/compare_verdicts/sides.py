@@ -9,8 +9,6 @@ A folder is named by the hash of its sources. Files that are the same as in the 
 linked with their bytecode, so that only changed modules are compiled.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

@@ -1,7 +1,5 @@
 """Runs of the stores in tests/recovery that have no strategy: correct ones, and lookalikes."""
 
-from __future__ import annotations
-
 from compare_verdicts.runs import StoreRun
 
 FOR_EVER = {"amount": 1e6}

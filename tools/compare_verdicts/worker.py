@@ -4,8 +4,6 @@ It reads pickled functions from its input, and answers each with a line of JSON.
 hangs, the case counts as crashed, and the next case gets a new process.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import pickle

@@ -1,7 +1,5 @@
 """The demonstrations run by `make demo` and `make vagrant-demo`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import NoReturn

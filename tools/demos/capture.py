@@ -1,7 +1,5 @@
 """Makes the README's picture: the beginning of a real demonstration, with its colours, as SVG."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

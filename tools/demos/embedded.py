@@ -5,8 +5,6 @@ that a user could type, with its own store; two run at a time, since a run mostl
 reports are shown one after the other. Where embedded hosts cannot run, the simulator stands in.
 """
 
-from __future__ import annotations
-
 import shlex
 import signal
 import subprocess

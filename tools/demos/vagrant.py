@@ -4,8 +4,6 @@
 and the machines were removed completely.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from pathlib import Path

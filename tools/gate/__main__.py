@@ -1,7 +1,5 @@
 """The entry point of `python -m splitbrain.gate`."""
 
-from __future__ import annotations
-
 import sys
 
 from splitbrain.cluster.embedded.user_namespace import ensure_root

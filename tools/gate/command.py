@@ -5,8 +5,6 @@ failed, 2 incomplete, 254 wrong usage, 255 the gate itself failed. CONTRIBUTING.
 the runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

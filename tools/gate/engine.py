@@ -1,7 +1,5 @@
 """Executes the remaining runs: simulated ones in parallel, those on hosts one by one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Exit codes: 0 all as expected, 1 a finding was not reproduced or a control was n
 usage, 255 the harness itself failed.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence

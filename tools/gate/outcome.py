@@ -1,7 +1,5 @@
 """Executes one run of the gate, and returns its outcome, which is small enough to keep."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Sequence

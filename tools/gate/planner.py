@@ -6,8 +6,6 @@ gives equal figures. Both get the bug's system and workload, and neither its fau
 that help it. The same hunts without a bug must find nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -5,8 +5,6 @@ already are not repeated. Exit codes: 0 as expected, 1 a repaired release was ac
 bugs were found, 254 wrong usage, 255 the harness itself failed.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 Only the measurement in `recall.py` may read this: nothing that chooses a load or faults.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -4,8 +4,6 @@ A line that is incomplete because the gate was killed is ignored. Returning to e
 resumes their gate.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Formats the gate's outcomes as tables, for the terminal and as Markdown."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from statistics import median

@@ -1,7 +1,5 @@
 """A task of the gate: a plan, its seeds, the required outcome, and the outcomes so far."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping, Sequence

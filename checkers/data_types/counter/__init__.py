@@ -14,8 +14,6 @@ A *change* is an increment or a decrement. A counter is *volatile* if a crash ma
 its reads need not include any earlier change. The *slack* is the allowed rounding error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

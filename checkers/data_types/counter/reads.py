@@ -23,8 +23,6 @@ for counters that only go up by 1. Reads and changes are identified by their ind
 read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache

@@ -5,8 +5,6 @@ has its own range. Numbers are kept in 64-bit arrays where their sums cannot ove
 in arrays of Python integers and fractions, which are slower but exact.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from fractions import Fraction
 

@@ -16,8 +16,6 @@ they are judged again as if the changes that it may have erased had an unknown o
 `registers/eventual.py` does the same for registers outside of transactions.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Each class is told all changes of a key that may have taken effect, and then judges what was read.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import NamedTuple
 

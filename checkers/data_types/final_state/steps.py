@@ -1,7 +1,5 @@
 """Splits the operations of each data type into reads and changes of single keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

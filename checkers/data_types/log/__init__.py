@@ -10,8 +10,6 @@ Then only a consumer's last poll proves the end, and only if it began after the 
 operation of unknown outcome a session counts as a new consumer, which may begin anywhere.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

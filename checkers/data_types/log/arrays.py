@@ -1,7 +1,5 @@
 """Operations on arrays of integers that the rules for logs need."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans, Integers

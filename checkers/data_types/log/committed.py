@@ -5,8 +5,6 @@ queries it. Consumers commit only what their polls have returned. So a committed
 entry that no poll has reached was made up by the system.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterator

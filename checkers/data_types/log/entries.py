@@ -12,8 +12,6 @@ at 7. That makes three *sightings* of two entries:
     1 in `Record.polled`   1    7       "b"    1
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

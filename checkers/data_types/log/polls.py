@@ -5,8 +5,6 @@ of one send or poll; it indexes `Record.sent` or `Record.polled`. Every array of
 item for each poll.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

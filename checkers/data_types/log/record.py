@@ -11,8 +11,6 @@ A *coded* column has a `dictionary` of distinct JSON texts, and `items` that are
 with -1 for null.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

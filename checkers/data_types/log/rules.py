@@ -13,8 +13,6 @@ The prefix `int-` in the name of a violation means internal: it occurs within th
 poll, and not between two polls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 

@@ -15,8 +15,6 @@ Three things are reported:
 - `G1c`: a cycle, as when T1 polls b and then sends a, while T2 polls a and then sends b.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise

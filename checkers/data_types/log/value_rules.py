@@ -5,8 +5,6 @@ of one send or poll; it indexes `Record.sent` or `Record.polled`. A *mark* is a 
 pair of log and value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -8,8 +8,6 @@
 The statistic `holds` names the strongest of them that held, whichever was checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count

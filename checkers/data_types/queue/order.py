@@ -28,8 +28,6 @@ Each queue has its own range of times, so sorting by time also separates the que
 element has the `dequeue_row` -1, and its dequeue has the last time of that range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice

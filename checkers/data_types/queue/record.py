@@ -15,8 +15,6 @@ A drain that runs alone from 70 on and returns [a, b] takes a from 71 to 72 and 
 finds the queue empty from 75 on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, cast

@@ -12,8 +12,6 @@ Throughout this module, `sets` is the `Contents` of the history. Reads are numbe
 `sets.read_row[read]` is a read's row in the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar

@@ -12,8 +12,6 @@ and [10, 30]. The *items* of all reads are stored in one array, here the members
 *offsets* [0, 1, 3] say where each read begins and ends in it.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass

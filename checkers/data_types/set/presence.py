@@ -24,8 +24,6 @@ which read returned which member. `sets.add_rows` and `sets.remove_rows` have on
 that may have taken effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 

@@ -18,8 +18,6 @@ All times are by the observer's clock. `life.awake_ns` converts them to a clock 
 while the observer itself is paused.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import deque

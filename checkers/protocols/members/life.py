@@ -5,8 +5,6 @@ lists the status of the others. An *incarnation* is a counter that a member rais
 older reports about itself. This module parses the records, and groups them into lives.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -11,8 +11,6 @@ runs from 100 to 104 on the controller, and the node reports 50. At the controll
 node's clock then shows between 56 and 60, apart from drift.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ The rules are those of SWIM (Das, Gupta, Motivala 2002), sections 4.1 and 4.2:
 - A suspected member must get time to refute the suspicion before it is declared dead.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise

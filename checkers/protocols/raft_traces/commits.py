@@ -11,8 +11,6 @@ To save memory, the proof of a remembered hash is not kept at first. When a conf
 `Proofs` notes that, and the checker reads all traces again to collect it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ reduced to eight bytes, and trace records are not kept. If an anomaly is found, 
 again to fetch the few records that prove it.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Proves from Raft traces that a cluster could not elect a leader."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from splitbrain.checkers.protocols.raft_traces.trace import Reading, find_untraced, records_of

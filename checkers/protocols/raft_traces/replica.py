@@ -16,8 +16,6 @@ anomaly. `findings.report` takes the anomaly's name, its explanation, and those 
 If it also gets a log index, it shows only that entry of each append record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sized
 from dataclasses import dataclass, field
 

@@ -9,8 +9,6 @@ A *boot* is one run of the node's process. Each record names its boot, and has a
 *step* is a usable record or a gap, and a `Reading` is the summary of one pass over a trace.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

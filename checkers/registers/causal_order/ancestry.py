@@ -24,8 +24,6 @@ The work has three layers, each of which calls the next:
 3. `_propagate_bits` answers the queries for one batch, in one pass over the edges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain

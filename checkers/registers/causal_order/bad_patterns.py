@@ -30,8 +30,6 @@ The patterns, by the names of their anomalies, are:
   of the same key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 from typing import NamedTuple

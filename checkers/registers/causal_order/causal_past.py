@@ -16,8 +16,6 @@ session. The *position* of an entry is its index in its chain. An entry with the
 the first two entries of chain 0 in its past, and none of chain 1.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

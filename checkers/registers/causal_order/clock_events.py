@@ -19,8 +19,6 @@ The clock of an event is the maximum of the clocks of its previous event and of 
 writes, whose session learns nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -20,8 +20,6 @@ A clock is stored only where a session learns something from another chain. The 
 share it, which keeps the time linear in the number of operations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

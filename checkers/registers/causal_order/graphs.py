@@ -8,8 +8,6 @@ Cycles are found as strongly connected components. Within a component, Dijkstra'
 the cheapest cycle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

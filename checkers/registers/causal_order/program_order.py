@@ -12,8 +12,6 @@ For example, in one session:
     2  write(3)               no        1         0
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -25,8 +25,6 @@ Keys and values are replaced by integers, equal ones by the same integer. For ex
 Those that turn out to constrain the order become the entries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

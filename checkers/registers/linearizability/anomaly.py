@@ -10,8 +10,6 @@ A history is *illegal* if it has no linearization. The *suspects* are the operat
 may accuse. The rules look for evidence against them in the rest of the history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 

@@ -5,8 +5,6 @@ two reads, one must then be a prefix of the other, and a read must contain every
 completed before the read began. Breaking one of these rules proves a violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial

@@ -10,8 +10,6 @@ other keys they are counted here. No operation is both used and unused.
 array by row.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import numpy as np

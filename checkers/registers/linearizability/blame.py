@@ -7,8 +7,6 @@ the operations that the anomaly lists (its *proof*) become linearizable once tha
 earlier or is removed. An *update* is any operation but a read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ Each key gets a `LinearizationSearch`. The searches take turns with growing time
 share one limit on time and one on memory. A key that is not decided within the limits is unknown.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ A *cluster* is the operation that set a value, together with those that saw it. 
 key has a *window* of its own, which lets one sorted array serve all keys.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.clusters import NO_CLUSTER, Clusters, RowsByKind

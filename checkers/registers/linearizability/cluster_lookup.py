@@ -17,8 +17,6 @@ The clusters of initial values come last, beyond the end of `row`. If a compare-
 value that nobody set, `taken` has `NO_CLUSTER`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

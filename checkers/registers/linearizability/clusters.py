@@ -18,8 +18,6 @@ Everything is stored in parallel arrays, in which keys and values are replaced b
 Clusters are numbered in this order: those of writes, those of takers, and those of initial values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

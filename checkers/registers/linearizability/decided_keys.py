@@ -9,8 +9,6 @@ routes. A search receives each key as an `EncodedKey`, and its `Answer` is "ok",
 "unknown".
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ an operation that may have written a value. A compare-and-set *takes* the value 
 Values are compared as canonical JSON text.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 

@@ -16,8 +16,6 @@ its write of "b" times out:
     value    1      1     2
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ before those with an unknown outcome, which are placed only if they change the s
 The search can be interrupted and resumed, so that hard keys do not delay easy ones.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

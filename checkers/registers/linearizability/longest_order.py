@@ -6,8 +6,6 @@ furthest, and the state of the object after it. The *blocked* operation is the o
 to come next, but is impossible in that state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from splitbrain.checkers.registers.linearizability.linearization_search import (

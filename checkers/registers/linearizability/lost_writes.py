@@ -17,8 +17,6 @@ All keys are checked at once, with the arrays of `clusters.py`, which explains c
 Times are indexes in the journal, and `OPEN` is after all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

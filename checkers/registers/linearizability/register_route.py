@@ -31,8 +31,6 @@ left to other methods, and so are some with *refusals*: compare-and-sets that di
 Each cluster also has its `key`, and the `first_end` and `last_start` among its operations.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 

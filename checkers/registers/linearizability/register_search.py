@@ -30,8 +30,6 @@ write(3) or cas(x, 3) can serve a read of 3. With appends, write([1]) can also l
 2], so all values are put into a single family.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

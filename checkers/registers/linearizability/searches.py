@@ -12,8 +12,6 @@ An `Answer` is "ok" (linearizable), "illegal" or "unknown". Its `checked` counts
 the longest prefix that was found linearizable, and its `culprit` is -1 until one is found.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass

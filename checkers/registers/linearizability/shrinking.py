@@ -18,8 +18,6 @@ not have. So both go, and write(1), write(3), read 1 is still illegal. Removing 
 the read of 1 with it. The remainder is legal, so that step is rejected.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

@@ -23,8 +23,6 @@ value that still has a cluster is written again, or if the key gets an unsupport
 as an append. The check at the end of the run covers these keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from math import inf

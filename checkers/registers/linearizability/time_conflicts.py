@@ -15,8 +15,6 @@ of conflict:
 A report need not show all 100 values. In both cases the *segment* from 1 to 3 is enough.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A *route* is the method that decided a key: clusters, versions, or one of two se
 *illegal* if it is not linearizable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any

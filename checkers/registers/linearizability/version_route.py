@@ -9,8 +9,6 @@ After write(1) the model rejects the read, so write(2) is inserted before it. If
 agrees with real time, the key is linearizable. A replay that fails proves nothing.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.register_route import ClusterResults

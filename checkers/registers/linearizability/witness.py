@@ -19,8 +19,6 @@ example. `ConflictFinder` cuts each down to one or two *segments*, which are sho
 A segment's `early_row` ended too early (the read of 3), and its `late_row` began too late.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain

@@ -4,8 +4,6 @@ Porcupine is a linearizability checker written in Go. The helper's sources are i
 and its path in the cache contains their hash, so that changed sources are compiled again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

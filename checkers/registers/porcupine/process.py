@@ -7,8 +7,6 @@ request goes to the helper's standard input as JSON. The helper writes a line of
 answer, so the answers so far survive if it crashes or is killed.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -6,8 +6,6 @@ translates: each *entry* of `Accesses` becomes a step of `transactions/serial_or
 searches, and the steps of a refutation become entries again.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.registers.causal_order.causal_past import Past

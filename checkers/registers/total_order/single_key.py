@@ -17,8 +17,6 @@ For example, one session reads 1 and then 2, and another reads 2 and then 1. The
 each of the blocks of 1 and 2 before the other, so the key has no order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

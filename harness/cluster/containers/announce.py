@@ -6,8 +6,6 @@ for IPv4, and an unsolicited neighbour advertisement for IPv6. It runs as a scri
 container's network, and may import only the standard library.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import socket

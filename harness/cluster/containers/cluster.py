@@ -11,8 +11,6 @@ The *engine* is Docker or Podman. A *sidecar* is a container that shares the net
 a *job* is a service that is meant to end, such as a migration.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os
@@ -21,7 +19,7 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.agent_cluster import AgentCluster
@@ -51,7 +49,6 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import run_tool
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import SHARED, Topology
-from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 
 logger = logging.getLogger(__name__)

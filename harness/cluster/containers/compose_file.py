@@ -7,8 +7,6 @@ the services that are nodes. `adapt_for_run` makes a copy that can run beside th
 containers. `x-splitbrain` is the optional section in which a file names its nodes and roles.
 """
 
-from __future__ import annotations
-
 import functools
 import ipaddress
 import json

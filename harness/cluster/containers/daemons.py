@@ -5,8 +5,6 @@ container stays down until the fault is healed. `restart_crashed` takes their pl
 that end by themselves.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import shlex
@@ -15,6 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import override
 
 from splitbrain.cluster.agent.fatal_lines import READ_BYTES, fatal_lines
 from splitbrain.cluster.agent_client import ask
@@ -24,7 +23,6 @@ from splitbrain.cluster.containers.own_data import outlives_run
 from splitbrain.cluster.containers.readiness import lack_of, ready_limit_s
 from splitbrain.cluster.daemons import AgentDaemons
 from splitbrain.core.errors import DaemonExitError, DaemonStartError, HarnessError
-from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.util.polling import wait_until

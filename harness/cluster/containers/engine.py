@@ -4,8 +4,6 @@ The structs mirror those parts of the API's JSON answers that splitbrain reads. 
 connection for each request.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib

@@ -9,8 +9,6 @@ and a mount namespace with the container's /etc/hosts and /etc/resolv.conf. Each
 starts, `enter` replaces the holder and the agent. The *engine* is Docker or Podman.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Lets clients find containers by name, since servers advertise names: Kafka and MongoDB do."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Keeps a run away from the user's own data: containers write to copies of mounted folders."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple

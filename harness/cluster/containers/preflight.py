@@ -1,7 +1,5 @@
 """Checks what this machine needs for faults in containers."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

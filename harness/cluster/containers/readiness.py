@@ -6,8 +6,6 @@ that are not nodes have 30 s to become ready, or longer with a health check; the
 without them.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

@@ -8,8 +8,6 @@ A node's *lease* is a deadline in a file, which is moved forward while the contr
 passes, the agent heals the node's faults by itself.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

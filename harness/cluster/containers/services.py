@@ -4,8 +4,6 @@ Unless the file names its nodes, they are guessed from names and images. The gue
 sidecars, proxies, user interfaces, clients, and a single server beside a cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ other. The machine's own /usr remains visible at another path, so that hosts can
 over it: the kernel limits how deeply overlays may be stacked.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ connections to the hosts come from an address of their own there, and have route
 that faults of clients spare them.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

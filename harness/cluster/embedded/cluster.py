@@ -21,8 +21,6 @@ of a `with` block. `visited` requires that the network exists, and so works only
 is within `entered`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os
@@ -34,6 +32,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import override
 
 from splitbrain.cluster.agent_client import AgentChannel, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
@@ -71,7 +70,6 @@ from splitbrain.cluster.ssh_cluster import Running, SshCluster
 from splitbrain.core.errors import RemoteError, SetupError, UsageError
 from splitbrain.core.facets import CLIENTS, Branches
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 

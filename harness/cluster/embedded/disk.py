@@ -5,8 +5,6 @@ Written data that was not synced is only in the page cache. Shutting the file sy
 flushing its log discards it, as a power cut does (EXT4_GOING_FLAGS_NOLOGFLUSH of Linux).
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

@@ -6,8 +6,6 @@ a virtual cable to the bridge (`veth_commands`), and answers `go` (`resume`). Th
 `up` and starts sshd (`await_up`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

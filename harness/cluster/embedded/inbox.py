@@ -5,8 +5,6 @@ for each host of each run. So the input is written into a folder that the host h
 the command goes over SSH.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

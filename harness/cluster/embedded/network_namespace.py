@@ -12,8 +12,6 @@ So there are three kinds of network, each of which is referred to by an open fil
 - A *cluster's* network is a `PrivateNetwork`. It borrows the program's if that is free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

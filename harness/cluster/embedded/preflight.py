@@ -6,8 +6,6 @@ Hosts need root. An ordinary user becomes root of a *user namespace* instead. Th
 further users only if /etc/subuid and /etc/subgid grant the user ranges of *subordinate ids*.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

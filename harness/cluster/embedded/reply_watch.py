@@ -5,8 +5,6 @@ packet from that node to a client. It sends nothing. Nobody reads it during the 
 keeps the first few copies and drops the rest.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable, Iterator, Mapping

@@ -17,8 +17,6 @@ the host writes. For example, if /var/log is a mount, the plan in a user namespa
     overlay  /var/log     2      /var/log
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import shutil

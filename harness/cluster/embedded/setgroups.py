@@ -6,8 +6,6 @@ There are no groups to drop, so the call may as well succeed.
 A seccomp filter achieves that: it skips the system call, and returns error number 0.
 """
 
-from __future__ import annotations
-
 import ctypes
 import platform
 import struct

@@ -5,8 +5,6 @@ holds a lock on it (see `run_owner`). Once that is dead, everything that the run
 once by the process of `start_watcher`, or by the next run if that was killed as well.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

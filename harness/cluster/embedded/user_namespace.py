@@ -9,8 +9,6 @@ Users with a range in /etc/subuid and the programs of the package uidmap get tha
 users; for others, root is the only user.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

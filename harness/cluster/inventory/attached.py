@@ -6,14 +6,12 @@ the helper program that injects faults. The agent finds each daemon by its port,
 daemons with the owner's command.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import NoReturn
+from typing import NoReturn, override
 
 from splitbrain.cluster.agent_client import AgentHost, ask
 from splitbrain.cluster.daemons import AgentDaemons
@@ -24,7 +22,6 @@ from splitbrain.cluster.parallel import on_nodes
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.util.polling import wait_until

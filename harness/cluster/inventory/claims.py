@@ -11,8 +11,6 @@ The agent is not installed yet at this point. So each request sends the text of 
 to the host's Python.
 """
 
-from __future__ import annotations
-
 import functools
 import getpass
 import json

@@ -13,8 +13,6 @@ Otherwise a library, compiled on the controller, is preloaded into the daemons a
 time that they see. A `Condition` holds what the checks before a run found on one host.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

@@ -5,8 +5,6 @@ overrides [defaults], which overrides the SSH configuration. Errors name the fil
 fields are described in docs/clusters/own-hosts.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import ipaddress

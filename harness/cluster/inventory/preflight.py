@@ -5,8 +5,6 @@ lines, from which we fill in the host's `Condition`. An essential problem preven
 other is a warning. The checks change nothing on the hosts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -6,8 +6,6 @@ The tunnel is a TUN device whose packets travel through `kubectl exec` to the *r
 privileged pods that the run starts, see `fault_pods`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

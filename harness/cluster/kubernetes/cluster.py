@@ -11,8 +11,6 @@ former addresses to the new one.
 `up` registers the undoing of each step in `_undo`, and `down` runs that in reverse order.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import secrets

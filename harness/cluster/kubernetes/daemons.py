@@ -6,13 +6,11 @@ container has a new id. After repeated restarts the kubelet delays the next (Cra
 SPLITBRAIN_SKIP_BACKOFF=1 the pod is deleted instead, since its replacement starts at once.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import cast
+from typing import cast, override
 
 from splitbrain.cluster.agent_client import ask
 from splitbrain.cluster.daemons import AgentDaemons
@@ -20,7 +18,6 @@ from splitbrain.cluster.kubernetes.host import PodHost
 from splitbrain.cluster.kubernetes.pods import Container
 from splitbrain.cluster.layers import Hold, Target
 from splitbrain.core.errors import DaemonStartError
-from splitbrain.core.plugin import override
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 

@@ -8,8 +8,6 @@ The controller keeps renewing a *lease* in each fault pod. If the lease lapses, 
 faults and ends.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import gzip

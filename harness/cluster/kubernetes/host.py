@@ -5,8 +5,6 @@ same machine (see `fault_pods`), but inside the network of the node's pod. `ente
 each new pod, and `adopt` keeps up with the containers that restart within it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

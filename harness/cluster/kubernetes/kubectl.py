@@ -1,7 +1,5 @@
 """Runs kubectl, always in the machine's network and with one context."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

@@ -5,8 +5,6 @@ namespace if that process has died. The host name does not suffice to tell where
 valid: the containers of a pod share the name, but not the ids.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

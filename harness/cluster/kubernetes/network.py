@@ -15,8 +15,6 @@ For example, n1 is cut off from n2, whose tag is 7, and then the pod of n2 is re
     occupy("n2")  The new pod gets its rules, n1 blocks the new address, and that restriction ends.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Mapping
 

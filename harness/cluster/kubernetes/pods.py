@@ -4,8 +4,6 @@ A *node* is splitbrain's name for a member of the tested cluster, and outlives i
 Kubernetes calls a node is a *machine* here. A pod is *leaving* once its deletion has begun.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ from which faults are injected, see `fault_pods`. Each machine that runs tested 
 already, or the manifests in a YAML file, for which a run creates a namespace.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence

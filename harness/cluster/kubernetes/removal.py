@@ -1,7 +1,5 @@
 """The facet `pods`: deletes and evicts pods."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The value names running pods, by StatefulSet or by label, or a file of manifests
 applies in a new namespace. A pod's *owner* is its StatefulSet, Deployment or the like.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os

@@ -1,7 +1,5 @@
 """Follows the pods under test."""
 
-from __future__ import annotations
-
 import json
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Writes the archives of files that Linux unpacks as its first file system."""
 
-from __future__ import annotations
-
 import shutil
 import stat
 from pathlib import Path

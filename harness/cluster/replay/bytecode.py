@@ -7,8 +7,6 @@ The *guest* is the emulated machine. Two Pythons may run in it, each with its ow
 on the hosts, and a copy of this one for the controller.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterator, Mapping

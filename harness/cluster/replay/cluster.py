@@ -1,7 +1,5 @@
 """The cluster `replay`: embedded hosts in one emulated machine, whose runs follow from the seed."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The files of installed Debian packages and of what they depend on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

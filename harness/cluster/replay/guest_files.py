@@ -4,8 +4,6 @@ The emulated machine is called the *guest*. It has no disk: its root file system
 which Linux unpacks into memory. Most files have the same path there as on this machine.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import re

@@ -17,8 +17,6 @@ The cache keeps the four most recently used images with four states each, and up
 stored invalid runs need.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

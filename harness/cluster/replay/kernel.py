@@ -1,7 +1,5 @@
 """Fetches the kernel of the emulated machine: Debian's for clouds, which has few drivers."""
 
-from __future__ import annotations
-
 import logging
 import re
 import shutil

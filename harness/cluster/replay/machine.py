@@ -12,8 +12,6 @@ pauses it. Its memory is a file all along, so saving only has to write the state
 which QEMU's migration does. `timekeeper` describes how a run is stopped at a chosen time.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

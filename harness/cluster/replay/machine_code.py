@@ -1,7 +1,5 @@
 """Two small programs for the guest, written in machine code so that no compiler is needed."""
 
-from __future__ import annotations
-
 import struct
 
 _ADDRESS = 0x400000

@@ -5,8 +5,6 @@ of QEMU's firmware configuration. The file holds the halt time (see `timekeeper`
 compressed message, that message, and padding.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 import zlib

@@ -4,8 +4,6 @@ The record names an image in the cache (see `image`), and the saved states throu
 passed. The machine is deterministic, so resuming these with the same messages repeats the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated

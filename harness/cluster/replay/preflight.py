@@ -1,7 +1,5 @@
 """Reports what this machine lacks for `--cluster replay`, with the command that fixes each item."""
 
-from __future__ import annotations
-
 import contextlib
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Keeps the secrets of this computer out of an emulated machine, which may be sent to others."""
 
-from __future__ import annotations
-
 import contextlib
 import grp
 import hashlib

@@ -8,8 +8,6 @@ At that time the timekeeper freezes the other processes, reports `Halted` on a s
 the command that the computer outside sends back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

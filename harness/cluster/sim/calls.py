@@ -16,8 +16,6 @@ A call is *done* once its client has a response or has cancelled it; whatever ar
 dropped. Deadlines are kept in a heap, and one scheduled `_sweep` waits for the earliest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial

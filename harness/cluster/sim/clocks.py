@@ -1,7 +1,5 @@
 """The clocks of simulated nodes: monotonic ones that drift, and wall clocks that faults skew."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

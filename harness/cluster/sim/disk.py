@@ -8,8 +8,6 @@ Random numbers come from a `Keyed`, which is immutable: `integer(n, number=k)` a
 same integer below n for the same k. So each independent choice passes another `number`.
 """
 
-from __future__ import annotations
-
 import fnmatch
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ node's `life` is its running instance, and None while it is down.
 SIGTERM. Methods that inject a fault return its *proof*: a JSON value that shows the effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

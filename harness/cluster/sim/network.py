@@ -11,8 +11,6 @@ gives the same draw, and different numbers give independent ones. So the values 
 mean nothing, but changing one would change how stored runs replay.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ The core has one *timer*, which it sets by the node's own drifting clock. A *wak
 callback in virtual time that checks whether the timer is due.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Records which messages were sent and what happened to each, for diagrams."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 

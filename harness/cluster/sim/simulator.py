@@ -6,8 +6,6 @@ each node, `SimNetwork` between the nodes, and `SimCalls` between clients and no
 `Swarm`, is the background behaviour of links, disks and clocks that a seed draws.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
 

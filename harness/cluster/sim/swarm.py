@@ -4,8 +4,6 @@ The idea is swarm testing (Groce et al., "Swarm Testing", ISSTA 2012): leaving f
 runs finds more bugs than having a little of each in all runs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from splitbrain.core.randomness import Keyed

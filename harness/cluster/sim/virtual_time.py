@@ -1,7 +1,5 @@
 """Virtual time: a heap of scheduled events, and a clock that jumps from one to the next."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from heapq import heapify, heappop, heappush
 

@@ -5,8 +5,6 @@ needs more, it names the methods that may follow (RFC 4252, section 5.1). Each k
 once, and so is each of the two methods that send the password.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Mapping, Sequence

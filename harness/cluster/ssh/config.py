@@ -4,8 +4,6 @@ Only OpenSSH knows exactly what Match, Include and quoting mean, so we ask it: `
 the resulting options without connecting. Where ssh is not installed, paramiko parses the file.
 """
 
-from __future__ import annotations
-
 import getpass
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Makes the login to a host from an OpenSSH configuration: the user's, or that of Vagrant."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -5,8 +5,6 @@ that has accepted it may only be slow, so the login gets a longer limit, called 
 pinned key is a host key that was known beforehand, for example from known_hosts.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

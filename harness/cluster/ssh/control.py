@@ -14,8 +14,6 @@ there is none. `_open` opens a channel on it, and `_perform` starts the command 
 its output. `_borrow_channel` releases both in the end, and retires the connection if it failed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import posixpath

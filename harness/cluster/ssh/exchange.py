@@ -9,8 +9,6 @@ waits with `Call.wait`, which raises an error once there is no point in waiting.
 that stays running and answers each line with a line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -5,8 +5,6 @@ the user's `KnownHostsCommand` prints it. A refused one is marked `@revoked`, or
 `RevokedHostKeys`, which has public keys or is a key revocation list (KRL) of ssh-keygen.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

@@ -3,8 +3,6 @@
 paramiko offers a certificate in place of a key if the key's `public_blob` holds one.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

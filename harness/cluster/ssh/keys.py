@@ -1,7 +1,5 @@
 """SSH keys that are generated for one run."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import dataclass, field
 

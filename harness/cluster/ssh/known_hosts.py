@@ -5,8 +5,6 @@ patterns with * and ?, exceptions with !, and hashed names. For a port other tha
 [name]:port is looked up first, and the bare name only if that yields no key.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib

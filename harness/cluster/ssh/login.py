@@ -7,8 +7,6 @@ keys are those that are known beforehand, for example from known_hosts.
 In this module, "agent" means the user's ssh-agent, not the harness's agent on the nodes.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import io

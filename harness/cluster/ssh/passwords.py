@@ -3,8 +3,6 @@
 Secrets are kept only in memory, and never appear on a command line.
 """
 
-from __future__ import annotations
-
 import functools
 import getpass
 import os

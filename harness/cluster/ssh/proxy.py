@@ -3,8 +3,6 @@
 paramiko's own class for them spins when the command ends, and loses what it printed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -12,8 +12,6 @@ be about to read from it. That read would take bytes from whichever connection g
 next. So `end` first waits for paramiko's thread to stop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from typing import Any, ClassVar

@@ -5,8 +5,6 @@ KVM. So we boot a tiny boot sector, and then the box's kernel if we have it. If 
 QEMU emulates the processor instead, which is slower. A *box* is Vagrant's name for a machine image.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

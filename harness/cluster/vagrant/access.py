@@ -5,8 +5,6 @@ controller's own key for root, and pin the host key: no other one is accepted fr
 addresses, host keys and settings are saved in the roster, a file in the state folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Runs setup scripts as root. If that takes sudo, the user is first told why."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path

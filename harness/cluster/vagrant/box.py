@@ -5,8 +5,6 @@ container. A suite is a Debian release, such as bookworm. The name of a cached b
 seal, a hash of the build files, so that a change to those files causes a rebuild.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

@@ -11,8 +11,6 @@ machine's SSH login (`entrances`) and its address for the other nodes (`peers`).
 prepares these machines for a run, and cleans them afterwards.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading

@@ -11,8 +11,6 @@ filled in. A *box* is the disk image of the machines, and a *provider* is libvir
 *acceleration* says whether the machines use hardware virtualisation or are emulated.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

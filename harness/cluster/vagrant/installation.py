@@ -10,8 +10,6 @@ which is a release of Debian. `Settings` has what the user has set in environmen
 `Choice` has the provider and the box after defaults were filled in.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import shlex

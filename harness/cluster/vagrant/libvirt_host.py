@@ -5,8 +5,6 @@ network, mount and process namespaces of their own, so that nothing on this mach
 one kill ends everything. A private libvirt outlives the controller, as its machines do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import grp

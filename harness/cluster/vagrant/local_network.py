@@ -4,8 +4,6 @@ From macOS 15, a terminal or an editor needs the permission "Local Network". Wit
 works, through a port on loopback, but every client fails with "No route to host".
 """
 
-from __future__ import annotations
-
 import errno
 import platform
 import socket

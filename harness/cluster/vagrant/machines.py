@@ -4,8 +4,6 @@ Vagrant cannot cut the power of several machines at the same moment. So we call 
 and VBoxManage for VirtualBox.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from abc import ABC, abstractmethod

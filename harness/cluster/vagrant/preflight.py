@@ -7,8 +7,6 @@ A *box* is the disk image of the machines. `choice.private` means that the harne
 of its own, in separate namespaces. The *roster* is the file that records our existing machines.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -6,8 +6,6 @@ every machine has an address of its own. That rules out VirtualBox's NAT and Doc
 all machines have the same address.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ does not know. The user's own calls of Vagrant do not reach the private libvirt,
 its machines are kept outside the folder's `.vagrant`, where those calls cannot delete them.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import functools

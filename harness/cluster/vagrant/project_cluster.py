@@ -8,8 +8,6 @@ A *project* is the folder with the Vagrantfile, and a *source* is the value of `
 *private* libvirt is one that the harness starts itself, in a network namespace of its own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

@@ -5,8 +5,6 @@ installed, and fills the gaps to make a `Choice`. A box is Vagrant's disk image,
 hypervisor. The roster is our record of the machines that already exist.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import platform

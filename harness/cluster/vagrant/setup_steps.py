@@ -8,8 +8,6 @@ A *provider* is the hypervisor that Vagrant uses: libvirt or VirtualBox. The *bo
 of the machines, and building it takes further tools.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import pwd

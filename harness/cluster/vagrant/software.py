@@ -3,8 +3,6 @@
 Vagrant takes seconds to start, so its files are read instead.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """Finds out whether this machine already uses the addresses that the virtual machines would get."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from ipaddress import IPv4Interface, IPv4Network

@@ -1,7 +1,5 @@
 """Runs the `vagrant` program for a Vagrantfile, with the settings in its environment."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

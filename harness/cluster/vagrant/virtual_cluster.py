@@ -5,8 +5,6 @@ and then switches them off, so they lose what they had not synced. A restart is 
 kernel's boot id, which is new after each boot.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping, Sequence
 
@@ -15,7 +13,7 @@ from splitbrain.cluster.clocks import RealClocks
 from splitbrain.cluster.lasting_cluster import LastingCluster
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.cluster.ssh_cluster import R
+from splitbrain.cluster.ssh_cluster import Running
 from splitbrain.cluster.vagrant.machines import Machines
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
@@ -44,7 +42,7 @@ _BOOT_ID_SCRIPT = """ip -o -4 address | grep -qF " $1/" || \
 cat /proc/sys/kernel/random/boot_id"""
 
 
-class VirtualCluster(LastingCluster[R]):
+class VirtualCluster[R: Running](LastingCluster[R]):
     """A cluster whose hosts are virtual machines, which outlive runs.
 
     It overrides the hooks with which its base classes restart and prepare hosts. A subclass must

@@ -1,7 +1,5 @@
 """Lets a client thread use a client whose `open`, `invoke`, `listen` or `close` is `async`."""
 
-from __future__ import annotations
-
 from functools import partial
 from inspect import iscoroutinefunction
 from typing import cast

@@ -5,8 +5,6 @@ active fault has a *layer*, named after it, which says whose requests are chosen
 number of requests that really timed out is the proof that the fault took hold.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

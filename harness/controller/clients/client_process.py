@@ -5,8 +5,6 @@ operations in a thread of its own, and returns records that are ready for the jo
 files and exits with its parent.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import struct

@@ -1,7 +1,5 @@
 """The client processes of a run, seen from the parent: starts them, talks to them, ends them."""
 
-from __future__ import annotations
-
 import select
 import subprocess
 import sys

@@ -13,8 +13,6 @@ again rather than create one.
   and fail, since a new client would hide that the library hangs.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection

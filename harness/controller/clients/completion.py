@@ -3,8 +3,6 @@
 A *push* is a message that the system sends to a session by itself, rather than as a reply.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import structs

@@ -27,8 +27,6 @@ if that number has grown meanwhile.
 Generators count time from the start of the phase, and so does each variable named `now`.
 """
 
-from __future__ import annotations
-
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence

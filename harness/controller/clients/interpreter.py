@@ -23,8 +23,6 @@ An operation passes through these methods, of which the base class has the first
 `DEBUG_CLOCK` is the monotonic clock, except that it stands still while a debugger waits.
 """
 
-from __future__ import annotations
-
 import heapq
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence

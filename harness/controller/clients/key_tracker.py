@@ -7,8 +7,6 @@ Keys are JSON values, which may be lists. Their *canonical form* is their JSON t
 form* serves the same purpose, but is quicker to make for numbers and strings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

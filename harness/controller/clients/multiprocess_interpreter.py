@@ -12,8 +12,6 @@ base class decides what each worker does and when. This class only carries the o
 A *frame* is a record of the journal in its encoded form. The inherited `_lock` is the journal's.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -12,8 +12,6 @@ Some cores also receive messages that the server pushes, as for a subscription. 
 *listener*, which keeps a request open for these messages and records them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ A client core is a client without I/O, for the simulator. Its *standing request*
 server answers again and again, like a watch in etcd. Each such answer is a *push*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from splitbrain.core.client import ListeningCore, Observation, Pushed, Request, Response

@@ -1,7 +1,5 @@
 """Wakes one waiting thread, at a fraction of the cost of `threading.Event`."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Watches which nodes the clients of a run really talk to, on clusters that can see it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack

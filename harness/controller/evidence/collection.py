@@ -7,8 +7,6 @@ A daemon has two kinds of log: its *output*, which the cluster captures, and its
 which it names in `spec.logs`. Long files are read in *pieces*, which are chunks of bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Collects the command of each daemon, and the times at which its output grew."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -7,8 +7,6 @@ the length of the recovery bound, in addition to the grace period. A daemon with
 started once more by this module if a fault gave it a reason to exit (see `exit_reasons.py`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

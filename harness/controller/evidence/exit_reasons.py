@@ -12,8 +12,6 @@ A *kill* is any fault that ends a process. `fault.hit(*effects)` returns the nod
 had any of these effects.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 

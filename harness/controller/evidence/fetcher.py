@@ -5,8 +5,6 @@ file is copied to a local file, and its space on the node is freed by punching a
 keeps its length, so offsets stay valid.
 """
 
-from __future__ import annotations
-
 import logging
 import tempfile
 import time

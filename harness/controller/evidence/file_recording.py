@@ -1,7 +1,5 @@
 """Records the file operations of a run for a sweep, and stores them in the run's directory."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

@@ -12,8 +12,6 @@ their packets with a `LeaderProfile`, which has learnt what the leaders of this 
 Each role of a system may have its own leader. The role None stands for a system without roles.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence

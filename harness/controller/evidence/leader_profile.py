@@ -9,8 +9,6 @@ node whose packets are more like a leader's, and whose peer's are more like a fo
 Bayes). This needs no knowledge of the protocol, and works on encrypted links too.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ No accusation rests on the answers, so asking must cost the run next to nothing:
 an answer, has one query open at a time, and asks more rarely if the system's query is slow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass

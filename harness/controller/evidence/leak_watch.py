@@ -12,8 +12,6 @@ servers grow too, and each of these conditions rules out one way in which they d
 A restart frees everything, so only the faults since a daemon's last start count.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

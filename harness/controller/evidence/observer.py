@@ -17,8 +17,6 @@ A *role* is a group of nodes with the same job, and may have a leader of its own
 stands for a system without roles.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -4,8 +4,6 @@ Such a file may be older than the run, be emptied at each start, or be rotated. 
 what is written to it as the run goes; `cluster/agent/log_copy.py` explains how.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

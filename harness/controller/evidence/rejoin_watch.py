@@ -11,8 +11,6 @@ event of that fault. Nodes that have not yet noticed a short fault would also cl
 rejoined, so the first query waits until `failover_s` has passed since the fault hit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass

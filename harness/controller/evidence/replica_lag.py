@@ -12,8 +12,6 @@ For example, if the first reading finds 90, 100 and 100, the goal is 100. The fi
 until it reaches 100, even if the others are at 105 by then.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

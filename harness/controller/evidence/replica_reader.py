@@ -19,8 +19,6 @@ system has *had its time*: it says that it has settled, or its `settle_limit_s` 
 `_select_unexcused` lists the cases in which a replica may rightly stay behind.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Each of these would otherwise look like an outage of the system, or like a hang.
 at short intervals, and compares the clock or the machine's load with what it saw before.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 import traceback

@@ -4,8 +4,6 @@ That nemesis stops single threads at *places* in the system's code. The store co
 each place over the runs of a hunt, so that later runs prefer the places that have had the fewest.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Writes the tracebacks of clients as they come, so that a run that is killed has them too."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 

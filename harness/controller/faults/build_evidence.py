@@ -14,8 +14,6 @@ Contents are compared just before and after `install`, while the daemons are dow
 logs and caches that they write would count as changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each watch reads only what is new since its last look, and counts the matches.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

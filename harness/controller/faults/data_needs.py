@@ -1,7 +1,5 @@
 """Finds the kinds of fault that need data directories which the system does not declare."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.controller.experiment import Experiment

@@ -10,8 +10,6 @@ For example, `daemons.kill(layer, ["n2"])` during the injection is recorded as `
 """
 # ruff: noqa: ARG001, ARG005 - unused parameters keep their names, for calls by keyword
 
-from __future__ import annotations
-
 from collections import UserDict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace

@@ -17,8 +17,6 @@ Methods that return `Waiting` are generators. They yield whenever they have to w
 condition again when they are resumed.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence

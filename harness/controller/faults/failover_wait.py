@@ -17,8 +17,6 @@ stays for the bound and two margins, until 23 s. One such proof is enough, so th
 for the same kind of failure again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -32,8 +32,6 @@ A *director*, such as the pacer, adds and heals faults while the run goes on. A 
 no fixed duration: the time that it lasted is recorded when it is healed.
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import heapq

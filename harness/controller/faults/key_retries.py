@@ -15,8 +15,6 @@ the order of their operations. In both cases, failover is judged only by the ope
 itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

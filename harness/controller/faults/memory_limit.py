@@ -14,8 +14,6 @@ A *rolling* fault restarts its nodes one by one, and waits for `all_rejoined` in
 as one node, if it begins when all nodes are back and no other fault can keep one from rejoining.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field

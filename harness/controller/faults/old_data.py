@@ -12,8 +12,6 @@ Workloads of users get no extra reads, because their checkers may rely on the or
 Nor do those whose reads change data or depend on the client, such as queues and logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

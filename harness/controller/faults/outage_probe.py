@@ -6,8 +6,6 @@ answered as they were before any fault, or its time is over. The result is only 
 targets of later faults, and no verdict depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 

@@ -24,8 +24,6 @@ fault at 33 s, so the load goes on until then. No write has succeeded yet, so th
 The load ends with the first successful write, or else at 47 s, when the outage is proved.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Generator
 from dataclasses import dataclass

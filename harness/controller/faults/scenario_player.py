@@ -21,8 +21,6 @@ is divided by the pace before it is passed to them.
 last `count_from_now`. Its `longest_write_gap_s` starts anew whenever a fault is injected.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ is due, and returns when to call it again. The classes here make these calls: fr
 the simulator's timers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading

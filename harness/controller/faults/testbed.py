@@ -4,8 +4,6 @@ A *testbed* has a *facet* for each thing that faults can affect, such as the net
 the disks. A facet is None where the cluster or the system does not support it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, fields
 from functools import partial

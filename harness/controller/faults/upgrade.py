@@ -1,7 +1,5 @@
 """Replaces the daemons of a node by those of another build, on the same data."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ If the refusals go on all the same, haste is not their cause. That round then hu
 a dead shard with thousands of keys does not take minutes.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from splitbrain.core.generator import Context, Event, Generator, Invocation

@@ -4,8 +4,6 @@ The final phase repeats failing operations in *rounds*, until they work or the r
 passed. One late failure may be chance, so `MIN_ATTEMPTS` rounds must begin after the deadline.
 """
 
-from __future__ import annotations
-
 from splitbrain.controller.final.settler import POLL_S
 from splitbrain.service.kinds import MIN_ATTEMPTS
 

@@ -45,8 +45,6 @@ until it appears. Now a write can no longer hide a loss, so `_retry` tries write
 reads them. If the element never appears, the phase ends without retries, and checkers report it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -22,8 +22,6 @@ simply be repeated. For all other probes the load is resumed for a moment, in th
 such an operation.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
 

@@ -11,8 +11,6 @@ An item of the checklist has an `outage`, whose `rows` are the failed operations
 item is *pending* while further attempts can still decide it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 

@@ -22,8 +22,6 @@ Methods that return `Waiting` yield whenever they have to wait, so that the sche
 the last call of `count_from_now`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -10,8 +10,6 @@ so that a slow load proves as much as a fast one in the same time.
 The final phase does this in short *rounds*, for its samples and its retries.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from splitbrain.controller.clients.event_interpreter import UnfinishedPhase

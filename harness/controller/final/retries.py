@@ -7,8 +7,6 @@ probe brings its own steps, they are made from one of its *examples*, which are 
 of the same kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 

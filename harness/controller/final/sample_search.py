@@ -15,8 +15,6 @@ Once the bound has passed, all further stretches add up to the sample that decid
 in a hurry is no evidence: that sample is dropped, and nothing is hurried again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple

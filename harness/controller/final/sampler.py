@@ -9,8 +9,6 @@ The same search is then made for the keys that the load has not used since the l
 stretches are probes (see `service/probes.py`). They also stand in for a load that cannot go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass

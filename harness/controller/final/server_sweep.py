@@ -8,8 +8,6 @@ fewer answers are missing afterwards. The sweep gives up only when `FRUITLESS_AT
 were fruitless, and a whole recovery bound has passed without progress.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -21,8 +21,6 @@ The wait for it ends in one of four ways, of which only the last is an outage:
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 

@@ -14,8 +14,6 @@ that waits for only 20 s then gets these outcomes:
     never shows progress              20 s              False        reason, shortened_to_s
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass

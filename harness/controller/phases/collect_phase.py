@@ -4,8 +4,6 @@ This module decides whether there is anything to collect. It then connects the `
 does the work, to the run's hosts, journal and directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -9,8 +9,6 @@ the folder `after-finish`, which also gets the complete logs. Only its steps are
 so that reports show them and a replay repeats them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace

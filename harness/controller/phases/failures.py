@@ -4,8 +4,6 @@ A failure comes from the harness or the cluster, from users' code, or from a sto
 written. If there are several, the first of them in this order is reported.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -7,8 +7,6 @@ The run's `experiment` has the nemeses and the schedule that were asked for. Pro
 experiment is replaced before the load. The main phase starts with `get_fixed_faults`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Heals all faults: in the phase `heal`, and once more before the evidence is collected."""
 
-from __future__ import annotations
-
 from splitbrain.controller.phases.run_state import RunState
 from splitbrain.core.value import Value
 

@@ -4,8 +4,6 @@ The scheduler begins with the faults that are known in advance. A run may also h
 gives the scheduler further faults during the load, and may prolong the load or end it early.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 

@@ -12,8 +12,6 @@ It lets a run go on that has tested too little. `experiment.overtime` holds the 
 and is None if the limit is strict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ then skipped. Either way, `run.specs` ends up with the `Specs`: the daemons of e
 The user may stop the run at any time, so `raise_if_stopped` is called between the slow steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -5,8 +5,6 @@ system to settle, reads all keys, and retries the operations that have not worke
 This module connects it to the state of the run.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from splitbrain.controller.evidence.leak_watch import LeakWatch

@@ -12,8 +12,6 @@ A later write may overwrite a difference. So the checkers get the first of these
 After such a problem the system is not `is_reusable`: the next run must start it afresh.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.controller.evidence.replica_reader import ReplicaReader

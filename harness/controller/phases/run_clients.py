@@ -1,7 +1,5 @@
 """Creates the clients of a run, and closes them together with whatever they needed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """What the phases of a run share: its inputs, its journal, its facts, and what has been started."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """The phase `setup`: creates the clients, waits for the system, and lets the workload set up."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

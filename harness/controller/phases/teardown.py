@@ -1,7 +1,5 @@
 """The phase `down`: closes the clients, and removes the hosts or keeps them for another run."""
 
-from __future__ import annotations
-
 from splitbrain.controller.hosts import CleanEnd, RunHosts
 from splitbrain.controller.phases.run_clients import RunClients
 from splitbrain.controller.phases.run_state import RunState

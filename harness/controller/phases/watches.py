@@ -15,8 +15,6 @@ The system's report that all have rejoined is the *rejoin proof*. Some systems p
 the next fault only from then on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -3,8 +3,6 @@
 It uses only the standard library, since the relay's process needs it and must start quickly.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

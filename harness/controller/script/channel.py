@@ -5,8 +5,6 @@ that has entered a private network, or has executed itself again as root. And wh
 the kernel closes it, which tells the run to heal its faults and stop.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 from contextlib import suppress

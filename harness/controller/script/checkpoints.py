@@ -12,8 +12,6 @@ An anomaly gives no verdict, only a *suspicion*. Upon one, the test ends the run
 and checkers decide as always. So a wrong suspicion costs time, but accuses nobody.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace

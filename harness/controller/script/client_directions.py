@@ -8,8 +8,6 @@ is not `Directable` cannot do that, and is replaced by a new one. No other conne
 because it may hold a lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

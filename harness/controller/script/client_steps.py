@@ -16,8 +16,6 @@ from 50 s. A pause that begins at 45 s changes nothing, since the system has had
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

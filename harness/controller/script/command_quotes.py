@@ -1,7 +1,5 @@
 """Quotes a test's command and its output for reports, as a terminal would show them."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ come back within its bounds. That outage is stored as a fact, which the checker 
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Sequence

@@ -10,8 +10,6 @@ That fault only records: the daemons are held by the layer `KEPT_DOWN`, which on
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -16,8 +16,6 @@ How long a round waits for a call decides how the simulator's time passes:
     has an open step, and a thread without one   runs no faster than real time
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

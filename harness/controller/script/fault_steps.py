@@ -6,8 +6,6 @@ whereas a test has to learn why. So each step here also returns an `Answer`.
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

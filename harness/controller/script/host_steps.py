@@ -6,8 +6,6 @@ of its process group to a file on the node, by which a second command can end it
 Methods that return `Waiting` yield whenever they have to wait, so that the scheduler can go on.
 """
 
-from __future__ import annotations
-
 import shlex
 import time
 import uuid

@@ -11,8 +11,6 @@ An idle fault meets a guard. If all faults of a test are idle, it has tested non
 The run does not see the calls of a test's own driver. So once there is one, no fault is idle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

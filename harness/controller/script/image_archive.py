@@ -1,7 +1,5 @@
 """Writes a crash image as archives, so that users can start their own server on its files."""
 
-from __future__ import annotations
-
 import tarfile
 import tempfile
 import time

@@ -5,8 +5,6 @@ one system is asked, so that the leader of another is never taken for a successo
 system which is down does not delay the answer of one that is up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -4,8 +4,6 @@ The test and its run talk through a Unix socket. Each step, such as a fault or a
 `Call`, to which the run replies with an `Answer`.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Takes the steps of a test that record messages, or ask what a fault at a message has hit."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from msgspec import structs, to_builtins

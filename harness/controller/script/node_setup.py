@@ -8,8 +8,6 @@ A system is set up (`after_start`) once no more nodes are stopped than it can do
 not so at the beginning, the step that starts the last needed node sets it up.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field

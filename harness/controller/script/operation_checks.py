@@ -8,8 +8,6 @@ value of a write. They are integers in the history. A run may send a generated t
 each, in order to test values of many sizes.
 """
 
-from __future__ import annotations
-
 from splitbrain.controller.experiment import Experiment
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean

@@ -1,7 +1,5 @@
 """Records which part of a run on a shared cluster belongs to which test."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import dataclass, field

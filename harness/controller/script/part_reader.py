@@ -8,8 +8,6 @@ since it was last overwritten. A checker may need still older ones, and then see
 is none. So `verdicts/parts.py` confirms each on the whole evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -19,8 +19,6 @@ nodes, hosts, daemons or clients. Each step is recorded twice: in the *script*, 
 do in a replay, and in the *transcript*, which says for reports how the step went.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Collection

@@ -4,8 +4,6 @@ Each direction ends by itself, so a peer that has finished sending still gets it
 connection breaks, the other is reset: an orderly end would pass a cut reply off as a whole one.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

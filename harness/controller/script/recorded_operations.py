@@ -8,9 +8,8 @@ Each thread of the test is one process of the history. As for the workload's cli
 as a new process after an unknown outcome. So does an operation that overlaps another of its thread.
 """
 
-from __future__ import annotations
-
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from splitbrain.controller.clients.event_interpreter import EventInterpreter
@@ -43,7 +42,7 @@ class RecordedOperations:
     """By the id of their `BeginOperation`."""
     _idle_processes: dict[int, int] = field(default_factory=dict)
     """By thread, the process of its next operation."""
-    _new_processes: itertools.count[int] = field(
+    _new_processes: Iterator[int] = field(
         default_factory=lambda: itertools.count(FIRST_RECORDED_PROCESS)
     )
     _numbers: set[str] = field(default_factory=set)

@@ -5,8 +5,6 @@ manager, and the check begins again. A screening has one short deadline for all 
 the daemons get their `ready_timeout_s`, and then the system gets its recovery bound.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

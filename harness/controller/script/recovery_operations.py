@@ -5,8 +5,6 @@ judge the reads after the crash as if one run had performed it all. The clients 
 for a test send those reads, one at a time, and they are the workload's own final reads.
 """
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Iterator, Sequence

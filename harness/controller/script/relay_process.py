@@ -11,8 +11,6 @@ Every user of the machine can connect to loopback, and a node's root may be the 
 connections of other users are reset.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

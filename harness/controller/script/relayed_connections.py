@@ -4,8 +4,6 @@ A relayed driver's peer is the relay, which is never cut off. So under a fault o
 less than it would on a real network, and a test of its timeouts may pass wrongly.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress

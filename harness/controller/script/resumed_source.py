@@ -1,7 +1,5 @@
 """The steps of a test after its `finish()`, for a player that knows nothing of the earlier ones."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 

@@ -4,8 +4,6 @@ Within `splitbrain.start`, a test sends steps such as faults and waits. A `Scrip
 them during the load, and records them as a script, with which the run can be replayed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace

@@ -8,8 +8,6 @@ baseline is what tests have sent before they disturbed the nodes. If the test ha
 on for the sample. Otherwise nothing may be written, and a key is read at one node after the other.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

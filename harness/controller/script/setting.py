@@ -5,8 +5,6 @@ A test within `splitbrain.start` runs outside the run, and sends it steps such a
 `CallSource`, and returns an `Answer`. The step `End` finishes the script.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path

@@ -10,8 +10,6 @@ Each request has a connection of its own: the test sends a `Request` as JSON and
 run answers `Borrow` with a descriptor, and `AskPorts` with `Ports`.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future

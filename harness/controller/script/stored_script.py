@@ -10,8 +10,6 @@ not the leader, however its code made that choice.
 A step is handed out once all earlier ones have ended, except those that it overlapped in the test.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

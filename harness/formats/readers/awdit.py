@@ -10,8 +10,6 @@ A block of lines is regular if all of them have exactly the usual spelling. Such
 with numpy, by `line_kinds.extract_integers`. Any other is parsed line by line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ again.
 No Python value is passed to Arrow as data, since that would import pandas.
 """
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fast reader of CSV: Arrow for large and regular files, and `spreadsheet` for the others."""
 
-from __future__ import annotations
-
 import csv
 from contextlib import suppress
 from itertools import islice

@@ -5,8 +5,6 @@ The version is the value, and null that of a variable that was never written. `d
 the sessions into the field `data` of an object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal

@@ -14,8 +14,6 @@ without escapes, or a flat vector of these. Regular expressions suffice for plai
 fast reader in `edn_table.py` exploits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

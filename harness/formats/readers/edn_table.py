@@ -12,8 +12,6 @@ blocks of lines, by the fastest method that works:
 If `_convert_field` meets an unexpected value, the whole file is left to the slow `edn_events`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -21,8 +21,6 @@ becomes one part, a compare-and-set of "k" from null to "7", with the version 5:
 "Failure" is not an error: it means that a condition was false, so that the other branch ran.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

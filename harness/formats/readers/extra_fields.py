@@ -8,8 +8,6 @@ Lines are decoded into records, whose type is made at run time, with one attribu
 name seen so far. A field is removed by setting its attribute to `UNSET`, which the encoder omits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from pathlib import Path

@@ -12,8 +12,6 @@ Since Jepsen 0.3.12 the logger is `jepsen.print`. Tabs may have become spaces, a
 from a terminal, and colour codes may be left. Porcupine's etcd_NNN.log files have such lines too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

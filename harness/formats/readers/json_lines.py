@@ -9,8 +9,6 @@ that says how to judge the rest (`header`). An object may wrap an array of event
 `{"test": "bank", "events": [...]}`.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -4,8 +4,6 @@
 table, and their fields have the names of its columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

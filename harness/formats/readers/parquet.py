@@ -1,7 +1,5 @@
 """Reads a history in Parquet, whose rows are operations already."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -15,8 +15,6 @@ The parameter `reader_state` collects notes for the user, such as which columns 
 also carries settings for the reader.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re

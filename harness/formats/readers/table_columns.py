@@ -13,8 +13,6 @@ of length 2n are built first: row r has its invocation at index r, and its compl
 `build_events` is the entry point.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -5,8 +5,6 @@ files. When a task ends, a thread of Dask stores its outcome and puts the job in
 which `done` takes it. `_futures` has the jobs that were neither returned nor dismissed yet.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import pickle

@@ -7,8 +7,6 @@ Each call comes with its origin: the pickled versions and plug-in files of the s
 A process is reused for as long as the calls have the same origin.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field
 from multiprocessing import current_process

@@ -3,8 +3,6 @@
 An executor runs function calls in local worker processes, on a Dask cluster, or in this process.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence

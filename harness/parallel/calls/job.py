@@ -1,7 +1,5 @@
 """What all executors share: submitted calls, with function, arguments and outcome as bytes."""
 
-from __future__ import annotations
-
 import pickle
 import traceback
 from abc import ABC, abstractmethod

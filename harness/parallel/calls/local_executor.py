@@ -5,8 +5,6 @@ its outcome comes back. If the worker dies, the job returns to `_waiting` once. 
 background thread: all this happens within `take` and `done`.
 """
 
-from __future__ import annotations
-
 import atexit
 import signal
 from collections import deque

@@ -5,8 +5,6 @@ files. A worker refuses the call if its versions differ. Otherwise it writes the
 temporary directory, and works there.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import platform

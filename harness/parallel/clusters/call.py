@@ -6,8 +6,6 @@ that it should stop. On another machine the run is stored in a temporary directo
 are sent back with the result.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 from dataclasses import dataclass, replace

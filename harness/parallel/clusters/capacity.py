@@ -8,8 +8,6 @@ A higher first width does not help a hunt. The additional runs would be planned 
 has shown how the system works, and would delay that run. See benchmarks/blind/README.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ worker. There a machine is leased: each exchange renews the lease, and when it e
 is closed. So a command that dies leaves no hosts behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import threading

@@ -9,8 +9,6 @@ started. A program that has changed since, for example its environment variables
 therefore starts new interpreters instead.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass

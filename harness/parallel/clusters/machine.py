@@ -6,8 +6,6 @@ with us. It is either busy with a call, which the pool has numbered, or idle and
 one. The width is the number of clusters that may run at once.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ that it can perform at once. A member that disconnects or cannot create hosts is
 runs return to the queue.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

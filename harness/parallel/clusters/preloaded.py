@@ -7,8 +7,6 @@ None of the user's code is imported, and no client library. Those may start thre
 happen in the private network of a cluster.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

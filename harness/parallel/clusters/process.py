@@ -3,8 +3,6 @@
 It imports little, since only a process with one thread can enter a user namespace.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

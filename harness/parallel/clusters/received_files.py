@@ -11,8 +11,6 @@ mounted over the worker's own, in a mount namespace that only this process and i
 - `stage`: an empty mount point, at which each merged directory is assembled.
 """
 
-from __future__ import annotations
-
 import filecmp
 import io
 import json

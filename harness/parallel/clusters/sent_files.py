@@ -4,8 +4,6 @@ These are the folders of the user's plug-ins, and the paths that plans and syste
 as a tar archive, which `received_files.py` unpacks.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sys

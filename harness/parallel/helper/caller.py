@@ -1,7 +1,5 @@
 """The caller's side: starts the helper, hands it a call, and waits for the answer."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import pickle

@@ -1,7 +1,5 @@
 """The process that performs one call. It is a fork of the helper, or runs `build_command`."""
 
-from __future__ import annotations
-
 import pickle
 import signal
 import sys

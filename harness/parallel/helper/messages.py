@@ -1,7 +1,5 @@
 """What a caller and the processes of its call send to each other."""
 
-from __future__ import annotations
-
 import signal
 import struct
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The helper, and the keeper that it forks for each call."""
 
-from __future__ import annotations
-
 import importlib
 import io
 import os

@@ -17,8 +17,6 @@ cluster is *direct*. Otherwise it gets a loopback address for each node, which l
 A driver may outlive its cluster. So addresses that a test has learned refuse it from then on.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -9,8 +9,6 @@ is mirrored again if it has steps of its own. The connection knows the steps tha
 awaited, and reports them at the end of the block.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

@@ -10,8 +10,6 @@ overloads repeat theirs. A test compares all members with the originals.
 
 # mypy: disable-error-code="no-overload-impl"
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

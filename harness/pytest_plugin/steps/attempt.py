@@ -1,7 +1,5 @@
 """The block of `cluster.attempt`, which marks the calls that a sweep may make fail."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self
 

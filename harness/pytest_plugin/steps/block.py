@@ -16,8 +16,6 @@ Only pytest's report tells which, so the block does not guess. It asks two quest
 A library may discard what the block raises, so that is also recorded for `outcome.py`.
 """
 
-from __future__ import annotations
-
 import inspect
 import tempfile
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """The clients with which a test sends operations of its own."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The cluster as a test sees it within `splitbrain.start`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from splitbrain.core.errors import UsageError

@@ -1,7 +1,5 @@
 """The calls with which a test reaches nodes, controls the load and the history, and waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Unpack

@@ -6,8 +6,6 @@ some did not, as in `any(read.result == 1 for read in reads)`, or if time is up,
 and meets a guard.
 """
 
-from __future__ import annotations
-
 import inspect
 import reprlib
 from collections.abc import Callable, Coroutine

@@ -6,8 +6,6 @@ Any thread may take a step. Each call has an id, and its thread waits for a futu
 connection reads the answers, which come in any order, and completes these futures.
 """
 
-from __future__ import annotations
-
 import inspect
 import itertools
 import linecache

@@ -1,7 +1,5 @@
 """The exceptions of a test's own code, such as its driver: their classes, and their texts."""
 
-from __future__ import annotations
-
 from splitbrain.core.errors import UsageError
 
 __tracebackhide__ = True

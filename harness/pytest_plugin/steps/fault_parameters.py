@@ -3,8 +3,6 @@
 docs/reference/faults.md explains them. A test compares them with the parameters of the nemeses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from os import PathLike
 from typing import Literal, TypedDict

@@ -1,7 +1,5 @@
 """The calls with which a test injects faults, and the objects with which it heals them."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

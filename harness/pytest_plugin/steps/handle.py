@@ -5,8 +5,6 @@ never fail. A `Handle` refuses the comparison, and says what the test presumably
 only meets a guard, since `if watch:` is right for a variable that may be None.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from splitbrain.core.errors import UsageError

@@ -5,8 +5,6 @@ driver connects, a socket that the run has created takes the place of the driver
 descriptor. Whatever the driver has done to its own socket by then is repeated on the new one.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

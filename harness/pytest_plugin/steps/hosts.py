@@ -1,7 +1,5 @@
 """What a test gets for a node's files and commands."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress

@@ -6,8 +6,6 @@ The method: a profile function notes each call that the test's own code makes, w
 line of a message is the last one noted before it. With several busy threads that is a guess.
 """
 
-from __future__ import annotations
-
 import bisect
 import linecache
 import sys

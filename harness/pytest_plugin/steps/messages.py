@@ -1,7 +1,5 @@
 """The calls with which a test records its messages, and injects a fault at one of them."""
 
-from __future__ import annotations
-
 import math
 import time
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The calls with which a test operates the cluster: files, commands, and the start of nodes."""
 
-from __future__ import annotations
-
 from subprocess import CompletedProcess
 from typing import Literal, overload
 

@@ -1,7 +1,5 @@
 """What a test gets for an operation or a command that is over."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass

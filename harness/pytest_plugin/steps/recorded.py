@@ -1,7 +1,5 @@
 """The `with` block of `cluster.record`, which puts a call of the test's driver into the history."""
 
-from __future__ import annotations
-
 import threading
 from typing import Self
 

@@ -15,8 +15,6 @@ A program of this machine that listens on all addresses also gets the connection
 relay cannot bind such a port, and that is how it finds out.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import socket

@@ -8,8 +8,6 @@ An application may read its settings only once. So a shared fixture that is set 
 test has broken its cluster, gets the same addresses again.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Generator, Iterator

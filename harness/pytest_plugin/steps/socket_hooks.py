@@ -7,8 +7,6 @@ so it alone keeps connections to nodes out of this machine's own network.
 Neither touches a connection to any other place. Drivers in C and other programs pass neither.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """What a sweep does with a test's cluster, beside the steps that tests take too."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Guesses how many threads of a test may take steps. The simulator gives these time to do so."""
 
-from __future__ import annotations
-
 import threading
 from weakref import WeakSet
 

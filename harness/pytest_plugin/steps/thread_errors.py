@@ -9,8 +9,6 @@ it. So if at the end of the test it still begins in the code that runs threads, 
 has not caught it. Of a step in a task of asyncio, that task is asked instead.
 """
 
-from __future__ import annotations
-
 import inspect
 import threading
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The rest is imported only for a test that is swept.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

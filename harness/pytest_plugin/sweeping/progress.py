@@ -1,7 +1,5 @@
 """Shows in the terminal how far a sweep is, and each finding as soon as it is known."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

@@ -1,7 +1,5 @@
 """Makes a pytest session run one test for a sweep, as often as asked, and report nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

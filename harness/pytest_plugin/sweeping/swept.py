@@ -4,8 +4,6 @@ The reports of the plain run are held back until the sweep has ended. So the tes
 and one row in every report.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import re

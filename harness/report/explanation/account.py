@@ -12,8 +12,6 @@ operations and trace records that its checker gave. Suspects are the faults that
 To find them, the proof is first narrowed to its decisive part: see `Account.narrowed`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

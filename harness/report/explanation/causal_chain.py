@@ -5,8 +5,6 @@ depends on the write: by the order within sessions, and by reads that saw writes
 such a chain, but not its links, so they are found again here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

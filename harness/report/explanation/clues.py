@@ -4,8 +4,6 @@ A clue is an observation that may point to the cause, but proves nothing: damage
 a file, or a log line that is unusual for the system.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple

@@ -4,8 +4,6 @@ That a fault was healed does not mean that its nodes are up: a daemon may fail t
 fault may hold it down. A node ran when it wrote to its trace or its log.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import chain

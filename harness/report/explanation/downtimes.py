@@ -3,8 +3,6 @@
 A daemon counts as running again once its fault is healed, or once it logs a line with a timestamp.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ of another event.
 A story is the list of events with which a report explains an anomaly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum

@@ -5,8 +5,6 @@ as the grudge of a partition, and `fault.proof` says what was then observed. The
 the nemesis, so `_field` and `_names` accept any value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from splitbrain.core.effects import BUILT_IN_FAULTS, EFFECTS, Effect, find_gravest_effect

@@ -4,8 +4,6 @@ A restarted node is "seen running again" once it writes a trace event or a times
 Without that evidence, it is only "allowed to start again".
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

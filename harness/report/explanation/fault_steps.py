@@ -10,8 +10,6 @@ anomaly. The order of importance is:
     minor faults   further faults on witnesses, then any fault during the proof
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from math import inf

@@ -6,8 +6,6 @@ each with the latest first. What daemons logged while they first started ranks l
 complain at every start. Of the earlier tests on a shared cluster, only errors count.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ and `latest_ns`, and is sorted by `time_ns`, which is one of the two. A *term* i
 one node led. It is *untold* if no step shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from math import inf

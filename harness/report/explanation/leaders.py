@@ -10,8 +10,6 @@ in which a node certainly led. For example, a node that was elected between 1 s 
 between 5 s and 6 s, has a term from 2 s to 5 s.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -10,8 +10,6 @@ period, the line keeps its place, and is shown without a time. If it is earlier 
 may still have been written in the period, and is listed at the end as "undated".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from math import inf

@@ -11,8 +11,6 @@ Its time on the run's clock is a `Span`, from the earliest possible time to the 
     skewed, and the node also rebooted           unknown, since a reboot resets the monotonic clock
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from splitbrain.analysis.node_time import Span

@@ -1,7 +1,5 @@
 """Finds the replicas that differ from the others, which the proof of a divergence does not name."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from splitbrain.core.value import canonical

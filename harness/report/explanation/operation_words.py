@@ -1,7 +1,5 @@
 """An operation as a sentence, which names the node that answered only if that is known."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings

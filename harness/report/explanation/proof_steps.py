@@ -4,8 +4,6 @@ A *step* is an `Event`, one line in the story of an anomaly. It happened between
 and `latest_ns`, and is sorted by `time_ns`, which is one of the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from splitbrain.core.value import Value

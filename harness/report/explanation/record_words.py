@@ -1,7 +1,5 @@
 """A record of a node's trace in words, without hashes and without the node's own clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from math import isfinite

@@ -3,8 +3,6 @@
 A write of that value may have taken effect although it was reported as refused.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans

@@ -5,8 +5,6 @@ merged. A loop that polls shows only its last round. And the test's failure come
 raised: the run hears of it only after the test has left its blocks, and so has healed its faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

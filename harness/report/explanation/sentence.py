@@ -11,8 +11,6 @@ If the evidence `knows_servers`, clients have reported which node answered. Othe
 has only the node assigned to the client, so sentences must not claim that this node answered.
 """
 
-from __future__ import annotations
-
 import re
 
 from splitbrain.core.operation import Operation

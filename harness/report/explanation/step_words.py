@@ -1,7 +1,5 @@
 """Says what a step of a test did to the cluster, instead of naming its fault by an id."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from math import inf
 

@@ -1,7 +1,5 @@
 """Collects the faults and exits from which the story of one anomaly is chosen."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 

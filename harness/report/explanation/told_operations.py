@@ -9,8 +9,6 @@ way to select them. A change is any operation that writes. A read misses a chang
 the change was acknowledged, and does not show its value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ A *step* is one line of the story, and whatever no step shows is *untold*. A *su
 that may have caused the anomaly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 

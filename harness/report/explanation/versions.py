@@ -1,7 +1,5 @@
 """Which build each node ran at a time, by the proofs of a run's upgrades."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from splitbrain.core.effects import Effect

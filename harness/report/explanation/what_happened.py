@@ -17,8 +17,6 @@ longer than it did. Suspected faults that do not fit are named in a *remark*, a 
 steps. A last remark counts everything else that is *untold*, which means that no step shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Results as JSON objects, for programs."""
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.facts import Facts

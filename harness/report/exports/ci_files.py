@@ -1,7 +1,5 @@
 """Files for CI systems: a summary in Markdown, and results in JUnit's format."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

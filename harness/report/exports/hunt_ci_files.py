@@ -5,8 +5,6 @@ Both files list findings instead of runs, since hundreds of runs would bury the 
 evidence, and the command that repeats it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from xml.etree import ElementTree as ET

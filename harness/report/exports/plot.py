@@ -1,7 +1,5 @@
 """Plots latencies and rates of a run, for papers and notebooks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -7,8 +7,6 @@ In this format, "pid" is a group of tracks and "tid" is a track. "ph" is the typ
 is a slice of time, "i" is an instant, and "M" names a group or a track.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 

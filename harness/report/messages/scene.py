@@ -5,8 +5,6 @@ that proves the anomaly. The marks and the proof's operations make up the focus.
 messages than fit, so those are kept whose distance in time from the focus is smallest.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence

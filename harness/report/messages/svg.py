@@ -3,8 +3,6 @@
 It contains only shapes and escaped text: no scripts, no external styles, no links.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from xml.sax.saxutils import escape

@@ -9,8 +9,6 @@ a time in milliseconds, the lanes, and a text. Here n2 receives a message that t
 `Glyphs` has the characters that the terminal can show. Its `text` escapes and cuts a text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import IntEnum
 from pathlib import Path

@@ -5,8 +5,6 @@ card.html inserts. A `Scene` holds what is known about the run, and a `Drawing` 
 and fault its position as a bar on a time axis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A cycle of transactions as a ring: an arrow for each edge, with its type."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Builds the page of a run: essential content is plain HTML, and a script draws the rest."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path

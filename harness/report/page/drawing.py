@@ -4,8 +4,6 @@ As in the terminal, gaps are drawn in proportion, and much longer ones are short
 All positions are percentages of the drawing's width.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from splitbrain.core.fault_history import FaultLife

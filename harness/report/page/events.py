@@ -1,7 +1,5 @@
 """Events other than operations: phases, faults, leaders, notes, traces and logs of nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice

@@ -1,7 +1,5 @@
 """The operations that the page of a long run draws: no browser could hold them all."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

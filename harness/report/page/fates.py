@@ -17,8 +17,6 @@ For matching, each distinct (key, value) that was written gets a number, called 
     row 3  read x -> 9    _NO_PAIR
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The complete text of long values, which the packed columns of the page shorten."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

@@ -17,8 +17,6 @@ in the journal. Each `_select` function returns a mask with an entry for each wr
 Here write 0 has two *sightings*, in rows 1 and 3. Write 1 is lost, so the mask is [False, True].
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf

@@ -5,8 +5,6 @@ first, then all second ones: since these are alike, they compress better. A JSON
 each array by its type, offset and length.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 import zlib

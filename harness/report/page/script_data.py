@@ -8,8 +8,6 @@ Each start is stored as the difference from the one before, which takes fewer by
 position in that order. The file script/data.js unpacks the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np

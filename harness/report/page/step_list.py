@@ -4,8 +4,6 @@ Each item has a *window*, the time that the page shows when it is chosen. That l
 step begins, since the test's own code, such as the calls of its driver, runs between the steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

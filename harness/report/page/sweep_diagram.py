@@ -5,8 +5,6 @@ dot on its lane. The rows are HTML instead of a picture, so that their texts wra
 can be searched. In a long diagram, the rows far from any trouble are folded.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 It has no script. All texts come from tests and systems, so each is escaped and shortened here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.report.durations import NS_PER_S, duration_text

@@ -5,8 +5,6 @@ reading the whole run. So this part of it depends only on the records of the tes
 comments that mark it, and is replaced in the finished page.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path

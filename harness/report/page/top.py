@@ -1,7 +1,5 @@
 """The top of a run's page: one sentence, the checkers, and a folded table with everything else."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The operations of a causal anomaly, each with the earlier ones that it depends on."""
 
-from __future__ import annotations
-
 from splitbrain.core.verdict import Anomaly
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.causal_chain import CausalChain

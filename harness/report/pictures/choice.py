@@ -1,7 +1,5 @@
 """Chooses the picture that shows an anomaly most directly."""
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.verdict import Anomaly

@@ -5,8 +5,6 @@ format of the reference membership service. Regular heartbeats share a row, such
 so that a silence between them stands out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

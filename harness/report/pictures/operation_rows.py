@@ -1,7 +1,5 @@
 """Operations as rows of a picture: when each began, what it did, and its outcome."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans

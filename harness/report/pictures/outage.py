@@ -1,7 +1,5 @@
 """What the clients of each node got during an outage."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.analysis.failures import typical_failures

@@ -1,7 +1,5 @@
 """A picture of an anomaly: a small grid whose cells say what they mean, not how they look."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -17,8 +17,6 @@ few operations. `write_picture` follows one write, here a 5 that was lost:
     n2       sent, no answer yet  4          4
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Any, Final, NamedTuple

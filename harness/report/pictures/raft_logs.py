@@ -14,8 +14,6 @@ record removes entries, its log is shown both before and after that record. The 
 indexes that the proof names, and those at which logs begin to differ, end, or stop being committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple

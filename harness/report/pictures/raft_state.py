@@ -4,8 +4,6 @@ Nothing is validated here: a record is applied even if it breaks the rules of Ra
 have to show just such states. The checker `raft` judges traces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple

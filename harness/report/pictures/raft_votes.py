@@ -1,7 +1,5 @@
 """Who voted for whom in the terms of Raft that an anomaly is about, and who won."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

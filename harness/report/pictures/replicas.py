@@ -5,8 +5,6 @@ Each picture is a small table that explains one anomaly. Checkers give their pro
 and `glyphs` formats keys and values for display.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

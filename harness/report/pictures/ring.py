@@ -4,8 +4,6 @@ In consistent hashing, each node owns several points on a ring, and a key is has
 The key's replicas are the first distinct owners from there on, ranked in that order.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.verdict import Anomaly

@@ -4,8 +4,6 @@ A subscriber observes three events: "deliver" for a message, "away" when it lose
 and "listening" when it is connected. Here each is identified by its index in the journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ wrong only in a final read, whereas one that is too high is wrong in any read.
 The parameter `account` is the `Account` of the run, not an account of the bank.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from math import inf

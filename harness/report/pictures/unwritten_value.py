@@ -1,7 +1,5 @@
 """Where a value that nobody wrote to a register may come from: a refused write, or another key."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.core.columns import Booleans

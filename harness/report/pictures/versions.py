@@ -1,7 +1,5 @@
 """Words for the versions of a replicated key: their write ids, vector clocks and values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from os.path import commonprefix
 

@@ -1,7 +1,5 @@
 """Two nodes' views of the membership side by side."""
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.verdict import Anomaly

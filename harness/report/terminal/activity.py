@@ -1,7 +1,5 @@
 """A small timeline of a whole run: its throughput, and below that when faults were active."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

@@ -8,8 +8,6 @@ The `Scene` has the run around the anomaly, and the terminal's width and charact
 `glyphs.text(text, n)` escapes a text from the run, and shortens it to n columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The short reports for failing tests: the reason first, and then as much evidence as fits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

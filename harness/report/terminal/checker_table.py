@@ -1,7 +1,5 @@
 """The table of checkers, and tables of figures from single checkers, such as latencies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from rich.table import Table

@@ -1,7 +1,5 @@
 """Prints the report of a run, and the summary of several."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -4,8 +4,6 @@ A goal is a state that runs are meant to reach. A behaviour is a distinct kind o
 showed. Once new behaviours stop appearing, more runs are unlikely to find anything new.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.console import Group, RenderableType

@@ -4,8 +4,6 @@ Lines are written at once and never redrawn, so that they stay in order with the
 calls and leave a debugger's prompt alone.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ damaged files and unusual log lines. `Screen.share_rows` asks for each part seve
 growing limits, so whatever is slow to compute is cached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial

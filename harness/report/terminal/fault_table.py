@@ -1,7 +1,5 @@
 """The table of faults: kind, nodes, start and duration of each, and which were missed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.table import Table

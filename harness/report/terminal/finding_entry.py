@@ -1,7 +1,5 @@
 """Prints one finding of a hunt in full."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.console import Console

@@ -9,8 +9,6 @@ From top to bottom, it has:
 5. the warnings, the verdict again, and commands to run next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from rich.console import Group, RenderableType

@@ -1,7 +1,5 @@
 """The layout of reports: indented blocks, and tables without lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby, zip_longest

@@ -12,8 +12,6 @@ An order is legal if the operations, done one at a time in it, would give their 
 The last row is the operation that the checker could not place next.
 """
 
-from __future__ import annotations
-
 from rich.cells import cell_len, set_cell_size
 from rich.text import Text
 

@@ -1,7 +1,5 @@
 """Prints the tables of `splitbrain list` (names or stored runs) and of `splitbrain doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

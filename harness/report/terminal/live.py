@@ -5,8 +5,6 @@ is being done just now, and other messages. The first two replace the status tha
 messages are printed permanently. A thread, started with the first item, does the writing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import queue

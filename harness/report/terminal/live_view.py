@@ -1,7 +1,5 @@
 """The view of a run in progress: a few lines that are updated in place, or one plain line."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

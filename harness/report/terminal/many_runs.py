@@ -1,7 +1,5 @@
 """The full report of a hunt or a series of seeds, for `--verbose` and `splitbrain show`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 

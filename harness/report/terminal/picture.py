@@ -1,7 +1,5 @@
 """Draws the picture of an anomaly in the terminal."""
 
-from __future__ import annotations
-
 from rich.cells import cell_len
 from rich.text import Text
 

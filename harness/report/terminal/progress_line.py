@@ -1,7 +1,5 @@
 """Shows the progress of hunts, series of runs and shrinking."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress

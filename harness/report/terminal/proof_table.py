@@ -1,7 +1,5 @@
 """Shows proof other than operations, such as trace records, as a table in the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.cells import cell_len

@@ -8,8 +8,6 @@ Lines are wrapped here, and only between words. A path or command that is wider 
 stays on one line, so that it can be copied, and counts as the rows that the terminal needs for it.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -6,8 +6,6 @@ anomaly (or else a timeline of the run), what was checked, warnings, and the nex
 everything that is left out here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from rich.text import Text

@@ -8,8 +8,6 @@ The *story* is the list of events that led to the anomaly. A `Part` is a functio
 section in at most a given number of rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

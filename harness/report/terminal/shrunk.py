@@ -1,7 +1,5 @@
 """The report of a shrunk run, with the commands that repeat it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

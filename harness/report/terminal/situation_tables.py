@@ -1,7 +1,5 @@
 """The terminal's tables of the situations that a hunt has tested."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rich.console import RenderableType

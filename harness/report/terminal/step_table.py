@@ -1,7 +1,5 @@
 """The steps of a test in a terminal, one line of the test in each row, and the last log lines."""
 
-from __future__ import annotations
-
 from rich.cells import cell_len, set_cell_size
 from rich.console import RenderableType
 from rich.text import Text

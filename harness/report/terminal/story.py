@@ -1,7 +1,5 @@
 """The terminal's blocks on the course of an anomaly: what happened, clues, and logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from rich.cells import cell_len

@@ -6,8 +6,6 @@ Why a test did not pass is written below its row, across all columns. rich's tab
 so the cells are laid out here.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

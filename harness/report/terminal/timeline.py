@@ -8,8 +8,6 @@ bars in the area beside that. `Layout` turns operations and faults into bars, an
 room for their labels. A break mark shows where a long gap in time was shortened.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

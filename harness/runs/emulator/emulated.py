@@ -17,8 +17,6 @@ names. Thus a run with seed 8 that follows one with seed 7 performs only the las
 replays.
 """
 
-from __future__ import annotations
-
 import contextlib
 import pickle
 import time

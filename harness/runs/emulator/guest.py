@@ -11,8 +11,6 @@ followed by the content. The *timekeeper* is a helper that halts the run at a ti
 choosing, so that the user can open a shell there.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import logging

@@ -6,8 +6,6 @@ An *image* is a directory in the cache with a machine's kernel and its saved sta
 the kernel, the state from which the run began, the run's directory, and a README.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import shutil

@@ -12,8 +12,6 @@ and does one of two things:
 and may not exist yet. The `Image` is the booted machine from which all states descend.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import zlib

@@ -9,8 +9,6 @@ step if the schedule has a *branch*: a moment at which the machine is saved, so 
 seeds can continue from there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 import zlib

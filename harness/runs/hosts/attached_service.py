@@ -7,8 +7,6 @@ its machines, and report damage that an earlier run did. So hunts, `shrink` and 
 A service that recovered late, but serves at the end of its run, is fit.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

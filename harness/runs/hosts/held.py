@@ -6,8 +6,6 @@ with a `Request` to open a shell (`splitbrain shell`), or with `_END` to have th
 (`splitbrain cleanup`). The holder confirms `_END` once the hosts are gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

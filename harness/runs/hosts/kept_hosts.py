@@ -26,8 +26,6 @@ Each run uses `KeptHosts` in three steps, which one flag, `_can_reuse_daemons`, 
 3. `take_down` sets the flag for the next run if this one has ended well.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Mapping

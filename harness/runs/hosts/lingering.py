@@ -9,8 +9,6 @@ that:
 3. `close` queues None, upon which the thread unwinds the stack and ends.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
@@ -18,7 +16,7 @@ from queue import SimpleQueue
 from typing import Any
 
 from splitbrain.controller.background import in_background
-from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs, T
+from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.util.signals import collected_interrupts
@@ -50,7 +48,7 @@ class LingeringHosts(RunHosts):
         self._run_thread: Future[None] | None = None
         """Completes when the run's thread ends. None before the run is over, and after `close`."""
 
-    def run_in_thread(self, perform: Callable[[], T]) -> Future[T]:
+    def run_in_thread[T](self, perform: Callable[[], T]) -> Future[T]:
         """Perform the run in a thread, which then serves `call_in_network` until `close`."""
         run_outcome: Future[T] = Future()
 
@@ -94,7 +92,7 @@ class LingeringHosts(RunHosts):
         else:
             self._delayed_cleanup.callback(self._hosts.take_down, clean)
 
-    def call_in_network(self, act: Callable[[], T]) -> Future[T]:
+    def call_in_network[T](self, act: Callable[[], T]) -> Future[T]:
         """Call a function in a new thread that can reach the nodes."""
         # A thread inherits the network of its creator, so the run's thread has to start it.
         # `started` carries the future of the new thread back to this one.

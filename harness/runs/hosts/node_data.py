@@ -4,8 +4,6 @@ Each node runs the shell script `_PACK`, which sends a compressed tar archive an
 size limit. The controller unpacks as much of it as has arrived.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import io

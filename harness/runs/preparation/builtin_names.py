@@ -1,7 +1,5 @@
 """Warns of the user's plug-ins that have taken the name of a built-in one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain import catalog

@@ -5,8 +5,6 @@ hit it. Unless a role says `clients=True`, clients belong to the roles that run 
 daemons. This module narrows that down to the roles whose daemons declare a port.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from splitbrain.core.cluster import Cluster

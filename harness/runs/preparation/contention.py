@@ -7,8 +7,6 @@ overlap is only *expected*.
 A run without overlap is unknown if overlap is required, and gets a warning if it is expected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.core.run import Plan

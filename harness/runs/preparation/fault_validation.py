@@ -8,8 +8,6 @@ run.
 A fault whose start is a `When` waits for an event in the journal, or in a node's log or trace.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

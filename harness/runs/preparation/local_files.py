@@ -4,8 +4,6 @@ A *home* is a directory with the system's programs: that of `--home`, or of a fe
 *Mounts* are further files that the hosts need.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ Objectives are limits that the system must meet under load, which the checker `a
 enforces. Their field `f` restricts them to one operation, and is None if they apply to all.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from splitbrain.core.errors import UsageError

@@ -1,7 +1,5 @@
 """Divides the values of `--parameter` between the workload and the user's own checkers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain import catalog

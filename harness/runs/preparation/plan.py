@@ -6,8 +6,6 @@ faults gets a time limit and a *drawing* that suit its system. A drawing is a st
 generating a schedule of faults from the seed.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Collection, Iterable, Mapping

@@ -13,8 +13,6 @@ workloads may be the user's code. `plugin_code` adds a name to the errors of suc
 `implemented` tests whether it defines an optional method.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

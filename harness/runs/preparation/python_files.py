@@ -5,8 +5,6 @@ alone is not enough: its `python` is a chain of links into an installation, and 
 stay in their projects. All of these are found by reading files; no program is started.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

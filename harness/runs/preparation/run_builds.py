@@ -8,8 +8,6 @@ A role may run another system, such as the database behind the user's service. T
 called *parts*. A build for such a role changes only that part.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace

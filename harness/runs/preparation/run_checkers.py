@@ -10,8 +10,6 @@ A workload's *floor* is the number of operations that must succeed during faults
 The checker `stats` enforces it, since a run in which hardly anything succeeded proves little.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

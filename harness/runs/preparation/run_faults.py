@@ -18,8 +18,6 @@ A *branch* is an entry in a schedule that disturbs nothing: it saves an emulated
 many seeds can continue from that moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, cast

@@ -5,8 +5,6 @@ a stored plan that is being replayed. A test may inject any fault at any time, s
 and checked on demand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import structs

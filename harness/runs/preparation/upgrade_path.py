@@ -26,8 +26,6 @@ All scenarios created here have `when="last"`, so they are played even after the
 fault of a scenario with `is_required` is missed, the rest is skipped and the verdict is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

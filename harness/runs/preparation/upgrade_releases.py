@@ -13,8 +13,6 @@ names nothing, and one is a rollback. Then 1.1 and the newest release are fetche
 has the empty build, which stands for the one that the run begins with.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

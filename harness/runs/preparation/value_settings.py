@@ -6,8 +6,6 @@ the total size of the large ones. A plan with `fill_bytes` sets its own budget, 
 system's storage. An *attached* system is one that was running before the run.
 """
 
-from __future__ import annotations
-
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System

@@ -6,8 +6,6 @@ nothing), or by raising UsageError when it is asked for a client. Both are check
 host starts. `implemented(method)` tests whether a plug-in defines that optional method.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping
 

@@ -4,8 +4,6 @@ Most names of operations belong to one data type. Where a name is shared, as `ad
 counters, the values that were read decide. Anything else is taken for registers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import numpy as np

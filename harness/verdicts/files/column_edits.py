@@ -1,7 +1,5 @@
 """Changes selected rows of a column or a history, and returns a copy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

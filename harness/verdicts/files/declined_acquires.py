@@ -4,8 +4,6 @@ Such a *declined* acquire returned false, or no token where others returned one.
 would look like a second holder of the lock.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.shared.numbering import mask_equal, number_column

@@ -9,8 +9,6 @@ its answers have, so an anomaly under one of them counts only if `--deleted` nam
 Otherwise it can make the verdict unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import cast

@@ -5,8 +5,6 @@ the value that it replaced. Neither meaning is certain, so an anomaly that depen
 with `--errors observed` or `--written swapped`. Without the option, the verdict is unknown.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

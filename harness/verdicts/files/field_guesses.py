@@ -7,8 +7,6 @@ Each guess has a test, which gets the history and the field as a column with one
 operation. `other_readings.py` proposes a `--field` option for each guess that passes its test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ table=key` makes this a write of 1 to the key "a". Each `_use_as_` function take
 field, and returns a changed copy of the history.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

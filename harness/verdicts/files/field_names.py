@@ -5,8 +5,6 @@ NAME is an extra field, the argument, or the result of a *change*, such as a wri
 of them.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from splitbrain.checkers.shared.numbering import number_column

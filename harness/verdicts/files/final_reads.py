@@ -9,8 +9,6 @@ There are three ways to find them, each of which returns a mask over the rows of
 - `last_reads`: without marks, the last read of each session may be taken as final.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from mmap import ACCESS_READ, mmap

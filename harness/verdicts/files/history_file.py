@@ -25,8 +25,6 @@ An `OtherReading` is only the proposal of such options, from which `interpret_fi
 `Reading`. `file.test` is what is known about the Jepsen test that wrote the file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -13,8 +13,6 @@ public functions weigh less likely explanations of its reads: all keys began wit
 it begins to record (`find_preloaded_values`).
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 

@@ -7,8 +7,6 @@ The test map is printed with one top-level entry on each line, such as ` :worklo
 search returns "" if it finds nothing, so in a chain of `or` the first source with an answer counts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ and `--failed-cas` reinterpret values. Acquires that did not get their lock are 
 an option.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

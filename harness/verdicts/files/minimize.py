@@ -1,7 +1,5 @@
 """Stores, next to an invalid history, a minimal one that is invalid in the same way."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ it knows, and for each a "shape": the types ("forms") of its argument and its re
 a group of operations that break these declarations.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -14,8 +14,6 @@ change the verdict:
 - `readings_of_deletes` follow a valid verdict too; at least one of them must be valid.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence

@@ -17,8 +17,6 @@ Such choices become `notes` for the user. `Imported` is the file as it was parse
 `has_checked_level` marks a history that was exported from a run, with that run's consistency level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -6,8 +6,6 @@ model. If it is invalid there, the weaker one is proposed. For example, `prefix`
 `snapshot-isolation` and `read-atomic`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.checkers.transactions.levels import DEFAULT_LEVEL, LEVELS, REGISTER_LEVELS

@@ -5,8 +5,6 @@ runs these checks in order, and reports the first level that holds. Checkers of 
 not listed, because they report the levels that hold as part of their own verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

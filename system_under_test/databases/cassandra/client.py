@@ -7,8 +7,6 @@ again) and ABSENT (no such table or keyspace) mean no effect, and UNKNOWN means 
 unknown.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -10,8 +10,6 @@ under that setting. The first table that has a workload applies. The level None 
 is promised to that workload, and the setting None that no option is the cause.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence

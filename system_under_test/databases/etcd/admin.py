@@ -1,7 +1,5 @@
 """etcd's maintenance, for the fault `admin`: https://etcd.io/docs/v3.5/op-guide/maintenance/."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from splitbrain.core.host import Topology

@@ -13,8 +13,6 @@ means that the operation had no effect. For a later error, the method `meaning` 
 the request certainly had no effect, and UNKNOWN if it may have had one.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

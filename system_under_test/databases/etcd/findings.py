@@ -11,8 +11,6 @@ includes those that end sessions or make another node take over. With `is_certai
 may either show the anomaly or be valid.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from splitbrain.system_under_test.databases.shared.known_finding import (

@@ -7,8 +7,6 @@ On embedded hosts, clients and database share the processor, so that slows the d
 request.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ A *revision* is etcd's counter of changes. A *watch* streams all changes of some
 revision on. A *compaction* discards old revisions, which then cannot be watched any more.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any, cast

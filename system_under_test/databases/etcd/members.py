@@ -7,8 +7,6 @@ directory. While `removed` exists, it waits instead of starting etcd. If `joined
 the cluster that this file lists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any

@@ -14,8 +14,6 @@ A *revision* is etcd's counter of changes. A *progress notification* says that a
 all events up to a revision; clients request one if an operation's `progress` is set.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The maintenance of MariaDB and MySQL, for the fault `admin`; `local` keeps it to one node."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pymysql

@@ -7,8 +7,6 @@ again) and ABSENT (no such table or stream) mean no effect, and UNKNOWN means th
 unknown.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence

@@ -13,8 +13,6 @@ Galera's own settings and status variables begin with `wsrep`. Its *primary comp
 of the cluster that has a quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass

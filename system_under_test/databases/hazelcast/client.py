@@ -7,8 +7,6 @@ connection, the key and the argument. `Fail` means that it had no effect, and `I
 outcome is unknown.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from threading import Thread

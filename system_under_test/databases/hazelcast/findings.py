@@ -7,8 +7,6 @@ failure. `consequences`, `caused_by` and `logged` let a hunt recognise the findi
 the duration in seconds, and the target.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from splitbrain.analysis.consequences import LOST_OR_STALE

@@ -11,8 +11,6 @@ again) and ABSENT (no such table or stream) mean no effect, and UNKNOWN means th
 unknown.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

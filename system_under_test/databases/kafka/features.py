@@ -5,8 +5,6 @@ module sends the two requests itself: https://kafka.apache.org/protocol. In them
 text or a list is one more than its size, and each structure ends with a count of *tagged fields*.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

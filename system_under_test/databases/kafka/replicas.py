@@ -7,8 +7,6 @@ The *high watermark* is the offset up to which records are committed. Records ar
 *batches*, and replicas that reach the same offset are compared by the checksums of their batches.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ directory of a release that was fetched or that the user gave, and None without 
 `System` documents the other attributes and methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass

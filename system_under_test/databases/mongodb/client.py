@@ -10,8 +10,6 @@ again) and ABSENT (no such table or stream) mean no effect, and UNKNOWN means th
 unknown.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, cast

@@ -6,8 +6,6 @@ failure. `KnownFinding` documents all fields. In a schedule, `fault` takes a nam
 start and the duration in seconds, and the target.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from splitbrain.system_under_test.databases.shared.known_finding import known_finding

@@ -1,7 +1,5 @@
 """The members of a replica set, and how they are changed."""
 
-from __future__ import annotations
-
 import pymongo
 from pymongo.errors import PyMongoError
 

@@ -5,8 +5,6 @@ the same position must have the same content. If the content is only a hash, the
 `details`) is compared when hashes differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pymongo

@@ -4,8 +4,6 @@
 The base class sets `has_changed` once an operation has sent a request that may change data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

@@ -11,8 +11,6 @@ for `read-atomic`. If several pairs name a workload, the first one applies. The 
 that nothing is promised to that workload.
 """
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections.abc import Mapping, Sequence

@@ -12,8 +12,6 @@ again) and ABSENT (no such table or stream) mean no effect, and UNKNOWN means th
 unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence

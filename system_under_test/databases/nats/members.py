@@ -7,8 +7,6 @@ replicas, and NATS chooses the servers. If it chooses an unwanted one, we move t
 followers, and "desired" is set while the servers are being changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Collection, Mapping

@@ -4,8 +4,6 @@ The stream is stored in *blocks*: the files 1.blk, 2.blk and so on. Each is a se
 which consist of a head, the subject, optional headers, the payload and a checksum.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain

@@ -15,8 +15,6 @@ under that setting. The first table that has a workload applies. The level None 
 is promised to that workload, and the setting None that no option is the cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

@@ -1,7 +1,5 @@
 """PostgreSQL's maintenance, for the fault `admin`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -9,8 +9,6 @@ directory of a release that was fetched or that the user gave, and None without 
 `System` documents the other attributes and methods.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -8,8 +8,6 @@ the same position must have the same content. If the content is only a hash, the
 `details`) is compared when hashes differ.
 """
 
-from __future__ import annotations
-
 import time
 
 from splitbrain.core.host import Topology

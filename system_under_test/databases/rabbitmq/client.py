@@ -6,8 +6,6 @@ first such request, the operation had no effect (`Fail`). After it, the outcome 
 unless `errors` lists the exception as a refusal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -6,8 +6,6 @@ means that the operation had no effect. For a later error, the method `meaning` 
 effect), MOVED (no effect, and the client must connect again) or UNKNOWN (it may have had one).
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Mapping, Sequence

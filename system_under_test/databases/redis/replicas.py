@@ -3,8 +3,6 @@
 Replicas are compared at the end of a run: those at the same position must have the same content.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from splitbrain.core.host import Topology

@@ -9,8 +9,6 @@ A `role` is a server's answer to the command ROLE: `["master", ...]`, or `["slav
 address, its port, the state of the link, ...]`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the databases' commands of administration share."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 

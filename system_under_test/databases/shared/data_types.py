@@ -1,7 +1,5 @@
 """What the clients of several databases need for the same data type."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any, cast

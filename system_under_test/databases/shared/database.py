@@ -1,7 +1,5 @@
 """The shared base of databases as systems under test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import Field
 from functools import partial

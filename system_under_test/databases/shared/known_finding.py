@@ -9,8 +9,6 @@ stale read after a partition or a kill. It explains neither a read of a value th
 a stale read before the first fault.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from splitbrain.analysis.consequences import LOST_OR_STALE, MISSING, list_failures

@@ -1,7 +1,5 @@
 """Keeps the long values of replicas out of the controller's memory."""
 
-from __future__ import annotations
-
 import hashlib
 
 LONGEST_BYTES = 200

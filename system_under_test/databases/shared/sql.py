@@ -12,8 +12,6 @@ class with each data type. An operation is a method that gets the connection, th
 argument. `has_changed` tells the base class that an error may now leave the outcome unknown.
 """
 
-from __future__ import annotations
-
 import json
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The levels of a database that puts all changes in one order, and may answer from an old state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 STALE_READS: Mapping[str, str | None] = {

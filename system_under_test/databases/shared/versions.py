@@ -1,7 +1,5 @@
 """Reads the versions of databases, for their rules about upgrades."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

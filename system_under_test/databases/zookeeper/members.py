@@ -1,7 +1,5 @@
 """Members of a ZooKeeper ensemble, and their dynamic reconfiguration."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

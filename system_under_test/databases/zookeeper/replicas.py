@@ -1,7 +1,5 @@
 """What a server of ZooKeeper holds once it has caught up with its leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ The positional arguments of a bug are its name, the promise that it breaks, the 
 seconds, and target nodes. An *ask* is a message whose sender waits for an answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

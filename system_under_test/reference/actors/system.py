@@ -4,8 +4,6 @@ This is a reference system: one that comes with splitbrain, and in which bugs ca
 nodes run the code in `reference/node/actors`. The base class installs and starts them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import cast

@@ -1,7 +1,5 @@
 """Planted bugs of the reference membership, each with the schedule that triggers it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The reference membership on the controller: options, guarantees, clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import cast

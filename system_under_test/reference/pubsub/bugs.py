@@ -10,8 +10,6 @@ The parameter "kinds" selects the subscribers' topic filters: "exact" is like t/
 t/+/2, and "rest" like t/1/#. "lasting_ms" is the mean lifetime of a temporary subscription.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

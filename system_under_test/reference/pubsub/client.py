@@ -11,8 +11,6 @@ A response is an `Answer` from the broker, `NoReply` if the request was sent and
 effect, or `Unreachable` if it was never sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The reference brokers on the controller: options, guarantees, clients."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from splitbrain.core.client import ClientCoreFactory

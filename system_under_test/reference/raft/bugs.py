@@ -12,8 +12,6 @@ ready=False)` counts from the healing of another fault, without waiting for its 
 `election_ms` is None never times out, and so only votes.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from splitbrain.core.fault import After, Condition, When

@@ -1,7 +1,5 @@
 """What clients of Raft know of data types: the holder of a lock, the position in a log."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import cast

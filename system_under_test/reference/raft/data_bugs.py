@@ -7,8 +7,6 @@ The arguments of `_bug` are its name, the guarantee that it breaks, what the cod
 expected "checker: anomaly", and its schedule.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from splitbrain.core.fault import After, Condition, When

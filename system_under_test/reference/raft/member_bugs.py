@@ -5,8 +5,6 @@ expected "checker: anomaly", and the schedule of faults that exposes it. Those o
 fault's id, kind, start, duration in seconds, and target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

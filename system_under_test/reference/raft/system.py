@@ -5,8 +5,6 @@ nodes, and sends them admin requests with `ask_all`. This module adds what is sp
 promises, the choice of a client, when it has settled, and how its members are changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, cast
 

@@ -9,8 +9,6 @@ expected "checker: anomaly", and its schedule. Those of `fault` are its name, ki
 seconds, duration in seconds, and target nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

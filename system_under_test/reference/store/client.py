@@ -8,8 +8,6 @@ The client does no I/O. Each operation is a `Conversation`: a generator that yie
 sent their responses, and returns the outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

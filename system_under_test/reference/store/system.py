@@ -9,8 +9,6 @@ all nodes, and `specific_options` those of each node with settings of its own. `
 the options of nodes that the user has set, without defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import cast
 

@@ -4,8 +4,6 @@ Serializability tries all orders, snapshot isolation all moments of start and co
 levels try all orders of appends, and examine the graph of each (Adya 1999).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import replace

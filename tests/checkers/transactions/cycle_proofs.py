@@ -1,7 +1,5 @@
 """Verifies a reported cycle edge by edge, from the operations alone, as its reader would."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

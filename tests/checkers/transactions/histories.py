@@ -1,7 +1,5 @@
 """Small histories of transactions, written as lists of micro-operations."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable, Sequence

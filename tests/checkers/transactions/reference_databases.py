@@ -5,8 +5,6 @@ them a transaction sees, and a rule for when it may commit. Every key holds a li
 its last element.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field

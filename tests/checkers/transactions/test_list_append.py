@@ -1,7 +1,5 @@
 """Test the checker list-append: examples, and levels against their definitions."""
 
-from __future__ import annotations
-
 import random
 import sys
 from pathlib import Path

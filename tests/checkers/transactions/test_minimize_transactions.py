@@ -1,7 +1,5 @@
 """Test that histories of transactions are minimized to those that prove the anomaly."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Long histories of a database are valid at its level, and each reported cycle is in them."""
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test the checker rw-register: examples, and levels against their definitions."""
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import replace

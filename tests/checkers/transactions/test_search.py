@@ -1,7 +1,5 @@
 """The search for an order of transactions over registers, on more of them than other tests have."""
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What makes the checkers of transactions fast does not change their verdicts."""
 
-from __future__ import annotations
-
 import random
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Hides from a Python process what macOS lacks. It cannot imitate what macOS does differently."""
 
-from __future__ import annotations
-
 import builtins
 import ctypes
 import ctypes.util  # its part for macOS is not in every Python

@@ -1,7 +1,5 @@
 """A container engine for tests, see `container_engine`."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -8,8 +8,6 @@ others write to /var/lib, and all its processes end with the process that starte
     .venv/bin/python tests/cluster/containers/container_engine.py [--docker] COMMAND  # or a shell
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import itertools

@@ -1,7 +1,5 @@
 """Runs on the containers of a Docker Compose file, with a real engine."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

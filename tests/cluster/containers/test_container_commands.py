@@ -1,7 +1,5 @@
 """A command that the engine lost with its container has no exit status, and so accuses nobody."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Test the container engine that other tests use."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """A Kubernetes cluster for tests, see `kubernetes_cluster`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

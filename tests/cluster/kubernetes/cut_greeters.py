@@ -1,7 +1,5 @@
 """Cut off one of the greeters and replace it; print as JSON who greeted whom in each phase."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Write the images of the test cluster into a folder, from programs of this machine."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -8,8 +8,6 @@ images are made of them, since no registry can be reached.
     .venv/bin/python tests/cluster/kubernetes/kubernetes_cluster.py COMMAND    # by default a shell
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

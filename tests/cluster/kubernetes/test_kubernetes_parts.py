@@ -1,7 +1,5 @@
 """The parts of the cluster `kubernetes` that need no Kubernetes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Runs on the pods of a real Kubernetes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The emulated machine's Python files are compiled when it is made."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

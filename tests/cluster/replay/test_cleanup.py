@@ -1,7 +1,5 @@
 """`splitbrain cleanup` removes what killed controllers left of emulated machines."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

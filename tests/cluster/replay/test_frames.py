@@ -1,7 +1,5 @@
 """The frames by which the emulated machine sends the results of a run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

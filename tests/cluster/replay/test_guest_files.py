@@ -1,7 +1,5 @@
 """What the emulated machine is made of: its archive of files, its programs, and Debian packages."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

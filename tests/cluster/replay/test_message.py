@@ -1,7 +1,5 @@
 """The message to an emulated machine arrives whole, or is refused."""
 
-from __future__ import annotations
-
 import io
 import random
 

@@ -1,7 +1,5 @@
 """The machines of invalid runs stay in the cache, and travel in a file. Here they are stand-ins."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tarfile

@@ -1,7 +1,5 @@
 """Which files of this machine a system from a file of one's own has in the emulated machine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

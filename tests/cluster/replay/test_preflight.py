@@ -1,7 +1,5 @@
 """What `--cluster replay` needs, and which options it refuses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from subprocess import CompletedProcess
 

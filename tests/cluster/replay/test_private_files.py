@@ -1,7 +1,5 @@
 """What an emulated machine must not have of this computer."""
 
-from __future__ import annotations
-
 import hashlib
 import pwd
 

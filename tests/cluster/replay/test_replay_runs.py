@@ -1,7 +1,5 @@
 """Runs of a real database in an emulated machine: equal seeds give equal journals."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

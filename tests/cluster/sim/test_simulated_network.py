@@ -1,7 +1,5 @@
 """Packet faults of the simulated network: their delays, and the count of messages that met them."""
 
-from __future__ import annotations
-
 import statistics
 
 import pytest

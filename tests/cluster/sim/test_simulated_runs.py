@@ -1,7 +1,5 @@
 """Runs in virtual time: they are replayed exactly by their seed, and checked like others."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The simulator's links, disks, clocks and daemons, and layered faults on them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any

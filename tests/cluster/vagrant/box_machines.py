@@ -1,7 +1,5 @@
 """Machines that build or boot the box, unlike this one. Each is made of private namespaces."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

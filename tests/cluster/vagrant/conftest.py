@@ -1,7 +1,5 @@
 """Three virtual machines for a session, in a state folder of their own, and none afterwards."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

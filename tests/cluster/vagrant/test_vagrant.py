@@ -1,7 +1,5 @@
 """Vagrant clusters, as far as they can be tested without a machine."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

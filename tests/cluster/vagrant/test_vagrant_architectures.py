@@ -1,7 +1,5 @@
 """How the box is built, and for which processor, on a Mac imitated by scripts."""
 
-from __future__ import annotations
-
 import os
 import platform
 from pathlib import Path

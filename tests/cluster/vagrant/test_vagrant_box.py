@@ -1,7 +1,5 @@
 """Building the box of virtual machines."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

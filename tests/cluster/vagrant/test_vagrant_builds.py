@@ -1,7 +1,5 @@
 """The box, really built in every way, and booted. Each build takes minutes, so CI has none."""
 
-from __future__ import annotations
-
 import os
 import platform
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The real clock of a machine is bent, for everything on it, and comes back."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

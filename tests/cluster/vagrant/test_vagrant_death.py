@@ -1,7 +1,5 @@
 """Controllers that die, controllers that meet, and what is left of machines that are removed."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """`doctor --fix --cluster vagrant` on other platforms, where every program is a stand-in."""
 
-from __future__ import annotations
-
 import errno
 import grp
 import os

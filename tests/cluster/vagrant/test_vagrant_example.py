@@ -1,7 +1,5 @@
 """A user's copy of examples/vagrant, with the installed wheel and its own Vagrantfile."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What embedded hosts can suffer, machines can as well: packets, disks, pauses."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A partition between machines stalls the connections that are open, and nothing else."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Power cuts and reboots of machines: what was synced is there, and what was not is gone."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.cluster.vagrant.cluster import Vagrant

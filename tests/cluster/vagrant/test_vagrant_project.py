@@ -1,7 +1,5 @@
 """`--cluster vagrant:DIR` without virtual machines: scripts stand in for Vagrant and VirtualBox."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

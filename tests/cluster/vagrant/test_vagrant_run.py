@@ -1,7 +1,5 @@
 """What CI always runs on virtual machines: a run with faults, and the box's boot loader."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import xml.etree.ElementTree as ET

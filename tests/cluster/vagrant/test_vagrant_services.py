@@ -1,7 +1,5 @@
 """With --attach, services under real systemd and supervisord come back, and neighbours live on."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

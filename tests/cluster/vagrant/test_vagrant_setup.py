@@ -1,7 +1,5 @@
 """Boxes, sudo and providers, with scripts in place of the programs that are called."""
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import Callable

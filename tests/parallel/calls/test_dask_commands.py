@@ -1,7 +1,5 @@
 """The commands that deal, with a Dask cluster that has neither their disk nor their plug-ins."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Calls on a Dask cluster, whose scheduler and workers are programs of their own."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """Programs that let others work for them: however they end, nobody goes on working, or waiting."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

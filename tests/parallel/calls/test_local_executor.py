@@ -1,7 +1,5 @@
 """Calls on this machine's cores: who dies is replaced, and nobody is waited for in vain."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

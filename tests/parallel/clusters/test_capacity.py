@@ -1,7 +1,5 @@
 """How many clusters a machine gets, and how its limits are read."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.parallel.clusters.capacity import Capacity

@@ -1,7 +1,5 @@
 """A hunt of a user's system on Dask workers that cannot see its folder."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What Dask sees of a hunt on real nodes, and what comes back from its workers."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 import time

@@ -1,7 +1,5 @@
 """The processes of clusters share their imports, and otherwise behave like new interpreters."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

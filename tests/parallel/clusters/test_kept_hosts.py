@@ -1,7 +1,5 @@
 """Test runs of a hunt that share hosts: what they see of each other."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 from pathlib import Path

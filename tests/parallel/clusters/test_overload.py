@@ -1,7 +1,5 @@
 """Overload is recorded, and never becomes an accusation."""
 
-from __future__ import annotations
-
 from itertools import count
 from queue import SimpleQueue
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Several clusters on this machine, and files of another one."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

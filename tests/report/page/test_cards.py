@@ -1,7 +1,5 @@
 """Test the cards of anomalies on the page: what is merged, and whether time is drawn truly."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

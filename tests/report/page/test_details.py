@@ -1,7 +1,5 @@
 """Test the details of one item, the crosshair, and the switches of the legend."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

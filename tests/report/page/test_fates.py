@@ -1,7 +1,5 @@
 """Test the fate of every write against a direct search, against checkers, and in the browser."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Test which part of a run the page shows for an anomaly, and that links open there."""
 
-from __future__ import annotations
-
 import pytest
 from page_runs import lost_write
 

@@ -1,7 +1,5 @@
 """Test the HTML report in a browser: navigation, filters and isolation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The page of a failed test explains it: outcome, steps, logs and the test's own output."""
 
-from __future__ import annotations
-
 import html
 import re
 import subprocess

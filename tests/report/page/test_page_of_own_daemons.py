@@ -1,7 +1,5 @@
 """The page of a test shows what its own daemons were given, and when they wrote what."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Test the HTML report without scripts: its content, escaping and packed data."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Test the layout of the page on a phone, in half a window, and on paper."""
 
-from __future__ import annotations
-
 import pytest
 from page_runs import lost_write
 

@@ -1,7 +1,5 @@
 """The page of a sweep: findings first, and a diagram that stays readable."""
 
-from __future__ import annotations
-
 import html
 import re
 

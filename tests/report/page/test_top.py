@@ -1,7 +1,5 @@
 """Test that a page opens with what the terminal says, and folds the rest."""
 
-from __future__ import annotations
-
 import html
 import re
 from dataclasses import replace

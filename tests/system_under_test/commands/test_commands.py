@@ -1,7 +1,5 @@
 """The user's own commands as the workload: which run when, what they report, and whole runs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

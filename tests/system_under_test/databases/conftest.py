@@ -1,7 +1,5 @@
 """Stand-ins for the releases of databases, and for their HTTP interfaces."""
 
-from __future__ import annotations
-
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

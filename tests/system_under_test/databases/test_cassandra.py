@@ -1,7 +1,5 @@
 """Cassandra's options, and its releases."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace

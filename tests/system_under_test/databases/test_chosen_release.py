@@ -1,7 +1,5 @@
 """The release that is taken when the user names none."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

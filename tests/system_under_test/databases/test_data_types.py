@@ -1,7 +1,5 @@
 """Each data type of each database, on one node, behaves as its workload expects."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from dataclasses import replace

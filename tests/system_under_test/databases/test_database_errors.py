@@ -1,7 +1,5 @@
 """The file errors.md of each database lists how its clients classify errors."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Options of databases are checked when a system is created, before there are any hosts."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

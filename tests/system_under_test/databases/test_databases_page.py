@@ -1,7 +1,5 @@
 """docs/databases has a page for every database, with all its options."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ administration work. The matrix is long: choose a part by `-k postgres`, or `-k 
 Consecutive cases of one database share its cluster; see `tests/support/shared_cluster.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace

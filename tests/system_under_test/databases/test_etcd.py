@@ -1,7 +1,5 @@
 """Runs of etcd: clock faults affect a program written in Go, and removed members come back."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -1,7 +1,5 @@
 """etcd's clients, against a server with predefined responses."""
 
-from __future__ import annotations
-
 import threading
 import time
 

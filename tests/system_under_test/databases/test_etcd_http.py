@@ -1,7 +1,5 @@
 """The HTTP connection of etcd's clients, against a socket that sends given bytes."""
 
-from __future__ import annotations
-
 import socket
 from http.client import CannotSendRequest, HTTPException, RemoteDisconnected
 

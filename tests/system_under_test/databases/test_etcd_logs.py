@@ -1,7 +1,5 @@
 """Logs of etcd are read through watches, which stay open, and are listed after a compaction."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing
 

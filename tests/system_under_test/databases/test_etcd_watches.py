@@ -1,7 +1,5 @@
 """etcd's watches, leases and authentication, on a real member."""
 
-from __future__ import annotations
-
 import pytest
 from one_node import require_packages
 

@@ -1,7 +1,5 @@
 """Hazelcast's configuration and releases."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping

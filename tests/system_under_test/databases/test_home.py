@@ -1,7 +1,5 @@
 """Databases that the user provides with `--home`, instead of installed ones."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Kafka's clients on a broker that the client library simulates, and its releases."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Which lines of the databases' logs are alarming; the lines are from real runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

@@ -1,7 +1,5 @@
 """The reply of MariaDB's clients if a transaction and its rollback both fail."""
 
-from __future__ import annotations
-
 import pymysql
 import pytest
 

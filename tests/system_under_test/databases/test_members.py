@@ -1,7 +1,5 @@
 """Members of databases leave, return, and lose their disks."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock
 
 import pytest

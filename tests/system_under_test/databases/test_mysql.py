@@ -1,7 +1,5 @@
 """How a MySQL server gets back into its group, and which node a client's statements go to."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the NATS system concludes from its servers' reports, and how its sets are read."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """Patroni's timing parameters and modes depend on the installed version."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

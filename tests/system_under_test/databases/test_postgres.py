@@ -1,7 +1,5 @@
 """When an operation of PostgreSQL's clients may have happened despite an error."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import contextmanager
 

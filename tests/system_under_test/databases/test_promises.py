@@ -1,7 +1,5 @@
 """Which level of consistency the databases are checked for, by workload and setting."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain import catalog

@@ -1,7 +1,5 @@
 """RabbitMQ has settled when its brokers report that all queues are complete."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """The databases confirm that a node has rejoined, but not before it could help in a failover."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

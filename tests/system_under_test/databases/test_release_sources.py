@@ -1,7 +1,5 @@
 """Fetching releases: from a mirror, for other processors, and what a failed tool reports."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """What a reply means when a client library retries, or a client waits for the disk."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

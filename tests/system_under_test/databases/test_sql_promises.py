@@ -1,7 +1,5 @@
 """The guarantees of PostgreSQL, MariaDB and MySQL depend on their options."""
 
-from __future__ import annotations
-
 import pytest
 
 from splitbrain.core.guarantee import CheckedLevel, Source

@@ -4,8 +4,6 @@ Real databases have real defects, and a test must not fail when it meets one. So
 node at a time, the settings are safe ones, and anomalies that a known finding explains are allowed.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The upgrades that each database documents, and Galera's return from a full stop."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """What clients make of a node's replies."""
 
-from __future__ import annotations
-
 import json
 import socket
 from unittest.mock import Mock

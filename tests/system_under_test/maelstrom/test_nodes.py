@@ -1,7 +1,5 @@
 """Correct and wrong nodes on embedded hosts, with the commands of Maelstrom."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The services and the topologies that nodes get."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

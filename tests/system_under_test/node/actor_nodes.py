@@ -1,7 +1,5 @@
 """Run nodes of the actor system in virtual time, on a network that the test controls."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Lets the tests of this folder import the virtual cluster in the same directory."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

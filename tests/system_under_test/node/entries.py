@@ -1,7 +1,5 @@
 """A state machine of Raft alone, and the entries that drive it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from splitbrain.system_under_test.reference.node.planted import with_bugs

@@ -4,8 +4,6 @@ Written from reference/raft/README.md alone, as plainly as possible: an independ
 product's checker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One Raft core alone, spoken to by hand: what each sentence of the paper is tested on."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Members in virtual time: every message arrives at once, or never where a link is cut."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

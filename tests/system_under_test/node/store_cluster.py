@@ -1,7 +1,5 @@
 """Many nodes of the store in virtual time; see `virtual_nodes.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

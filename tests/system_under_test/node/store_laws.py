@@ -1,7 +1,5 @@
 """What must hold of a run of the store, in the plainest way that is sure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from store_cluster import Call, StoreCluster

@@ -1,7 +1,5 @@
 """The actor system sentence by sentence: messages, supervision, watching, what persists."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, ClassVar
 

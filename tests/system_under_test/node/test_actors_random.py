@@ -1,7 +1,5 @@
 """Actors on a network that drops, doubles and mixes up messages, while nodes crash."""
 
-from __future__ import annotations
-
 import random
 from itertools import permutations
 

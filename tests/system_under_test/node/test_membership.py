@@ -1,7 +1,5 @@
 """Members without I/O: how they learn of each other, suspect, refute, leave and come back."""
 
-from __future__ import annotations
-
 import math
 from statistics import NormalDist
 from typing import Any

@@ -1,7 +1,5 @@
 """The durable log: torn tails are truncated and reported, damage in the middle is refused."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

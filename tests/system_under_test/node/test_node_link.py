@@ -1,7 +1,5 @@
 """The link to another node: dialled when needed, again when lost, and never a heap of messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The zipapp as people run it: real processes on loopback, killed and started again."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Golden lines of the trace, and how a trace is read back."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """Golden bytes of the wire: what is in use must not change unnoticed."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
 from typing import Any

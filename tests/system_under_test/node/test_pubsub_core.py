@@ -1,7 +1,5 @@
 """Brokers spoken to by hand: what each sentence of the protocol's promise rests on."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

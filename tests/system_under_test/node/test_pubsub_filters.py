@@ -1,7 +1,5 @@
 """Filters: by hand, against Python's own expressions, and against a plain definition."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Each planted bug is reachable by its scenario, and the correct core survives the same."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

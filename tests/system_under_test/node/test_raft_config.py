@@ -1,7 +1,5 @@
 """The configuration: defaults, and one clear line for whatever is wrong."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

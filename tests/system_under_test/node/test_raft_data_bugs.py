@@ -1,7 +1,5 @@
 """What each planted bug of the data types does, compared with the correct state machine."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

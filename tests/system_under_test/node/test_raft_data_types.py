@@ -1,7 +1,5 @@
 """Sets, counters, queues, logs, locks, banks and transactions, as the log of Raft drives them."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

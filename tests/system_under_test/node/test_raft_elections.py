@@ -1,7 +1,5 @@
 """Elections: the paper's figure 2 and 5.1, 5.2, 5.4.1; the thesis' 4.2.3, 6.2, 9.6."""
 
-from __future__ import annotations
-
 import pytest
 from lone import Lone, append, entries, persisted, sent, traced
 

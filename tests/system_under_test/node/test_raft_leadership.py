@@ -1,7 +1,5 @@
 """What a leader knows of its followers: compared with a direct count."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

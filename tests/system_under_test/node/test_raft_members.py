@@ -1,7 +1,5 @@
 """Membership change and leadership transfer (thesis, chapter 4 and 3.10), sentence by sentence."""
 
-from __future__ import annotations
-
 import pytest
 from lone import Lone, sent, traced
 from virtual import VirtualCluster

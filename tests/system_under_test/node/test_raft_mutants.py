@@ -1,7 +1,5 @@
 """The random runs find what they are there for: a rule of Raft broken on purpose is noticed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

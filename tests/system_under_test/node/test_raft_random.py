@@ -1,7 +1,5 @@
 """Raft under random faults in virtual time: always safe, and live once the network is calm."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Linearizable reads by ReadIndex (thesis 6.4)."""
 
-from __future__ import annotations
-
 import pytest
 from lone import Lone, append, sent
 

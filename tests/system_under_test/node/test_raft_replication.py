@@ -1,7 +1,5 @@
 """Replication and commitment: the paper's figure 2, 5.3, 5.4.2 and figures 7 and 8."""
 
-from __future__ import annotations
-
 import pytest
 from lone import Lone, append, entries, persisted, sent, text, traced
 

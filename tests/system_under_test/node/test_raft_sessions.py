@@ -1,7 +1,5 @@
 """Client sessions (thesis 6.3) and reads under a lease (thesis 6.4.1)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Snapshots and log compaction (paper, section 7), sentence by sentence."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The keyed store: by type and content, and what a request may look like."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Anti-entropy costs what differs, not what is stored: otherwise a long run comes to a halt."""
 
-from __future__ import annotations
-
 import warnings
 
 import pytest

@@ -1,7 +1,5 @@
 """The store on a calm network: what each level answers, and what replicas then hold."""
 
-from __future__ import annotations
-
 import pytest
 from store_cluster import SECOND, StoreCluster
 

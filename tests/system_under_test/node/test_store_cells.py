@@ -5,8 +5,6 @@ each with the set of writes that its writer had read. A version is current when 
 replica received had read it. No clocks, no dots.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import hypothesis.strategies as st

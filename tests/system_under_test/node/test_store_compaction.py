@@ -1,7 +1,5 @@
 """Compaction of the store's log: it bounds the log, and loses nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The store whose nodes know each other by membership: who is offline, and who only seems so."""
 
-from __future__ import annotations
-
 import pytest
 from store_cluster import StoreCluster
 

@@ -1,7 +1,5 @@
 """The store under random loss, cuts, crashes and pauses: every level keeps its promise."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

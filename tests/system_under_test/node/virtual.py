@@ -1,7 +1,5 @@
 """Many Raft nodes in virtual time; see `virtual_nodes.py`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

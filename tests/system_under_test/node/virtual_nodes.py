@@ -4,8 +4,6 @@ Everything is drawn from one seed: equal seeds give equal runs. A crash loses wh
 and can strike between any two effects of a step. Messages go through the real codec.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """A protocol named on the command line tests a server that runs already, with TLS and a login."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Each known protocol works with a real server, as the client of a user's system."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the known protocols share: routing, settings, errors, and what a system gets from them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pymysql

@@ -4,8 +4,6 @@
 "invoke", "unsettled", "dump", "down", ...) to a function that is called there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 `PLAN.culprit` names the method, as in "Nemesis.inject", and `PLAN.how` what it does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect

@@ -3,8 +3,6 @@
 Release 3.0 does not start on the data of others. The systems at the end run it as their own build.
 """
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from http.client import HTTPConnection
