@@ -22,9 +22,8 @@
 SHELL := /bin/sh
 # Compiling the sources and packages anew with each start would take most of the tests' time.
 unexport PYTHONDONTWRITEBYTECODE
-# The python3 of macOS is too old, and a newer one may only have a longer name.
-PYTHON ?= $(shell for name in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do \
-    $$name -c 'import tomllib' 2>/dev/null && echo $$name && exit; done; echo python3)
+# Empty for the version in .python-version; tools/make_environment.sh looks for it.
+PYTHON ?=
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.complete
@@ -80,11 +79,15 @@ install: $(STAMP) $(LINKED) $(VENV)/.helper
 help:
 	@sed -n 's/^## \{0,1\}//p' Makefile
 
-$(STAMP): pyproject.toml constraints.txt harness/cluster/system_packages.sh harness/cluster/install_packages.sh
+# The stamp holds the PYTHON that it was made with. Another one makes it anew.
+ifneq ($(filter-out $(shell cat $(STAMP) 2>/dev/null),$(PYTHON)),)
+.PHONY: $(STAMP)
+endif
+$(STAMP): .python-version pyproject.toml constraints.txt harness/cluster/system_packages.sh harness/cluster/install_packages.sh
 	@sh harness/cluster/system_packages.sh || \
 	    echo "packages: going on, since only embedded hosts need them; see \`splitbrain doctor\`"
 	@PYTHON=$(PYTHON) sh tools/make_environment.sh $(VENV)
-	@rm -f $(VENV)/.linked-* && touch $@
+	@rm -f $(VENV)/.linked-* && echo $(PYTHON) >$@
 
 $(LINKED): $(STAMP)
 	@echo "splitbrain: linking the sources into $(VENV)"
@@ -108,6 +111,8 @@ demo-picture: install
 
 # A corpus goes on growing in build/fuzz; what a find needs to be found again is put beside the kept.
 fuzz: install
+	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info >= (3, 15))' || \
+	    { echo "fuzz: atheris has no build for Python 3.15 yet: run \`make fuzz PYTHON=python3.14\`" >&2; exit 1; }
 	@$(BIN)/python -c 'import atheris' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt atheris
 	@mkdir -p build/fuzz/found
@@ -295,6 +300,7 @@ test-node-python: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python -P tests/support/oldest_node_python.py
+	$(PYTEST) -m slow tests/platforms/test_node_pythons.py
 	$(BRIEFLY_ON_HOSTS) -p oldest_node_python $(OF_AGENT)
 
 # Importing all other test files would take longer than building the wheel.
@@ -341,8 +347,8 @@ test-virtualbox: install
 	$(BIN)/python tests/platforms/virtualbox/check.py $(or $(ONLY),boot)
 
 # It tests the last commit. What it downloads is kept in ~/.cache/splitbrain/ordinary.
-test-ordinary:
-	$(PYTHON) tests/ordinary/follow_readme.py
+test-ordinary: install
+	$(BIN)/python tests/ordinary/follow_readme.py
 
 .PHONY: container-engines
 container-engines: install
@@ -375,7 +381,7 @@ test-lowest: install
 
 constraints: $(STAMP)
 	$(BIN)/uv pip compile --quiet --universal --no-emit-index-url --no-header --no-annotate \
-	    --fork-strategy fewest --python-version 3.11 --all-extras --upgrade pyproject.toml -o constraints.txt
+	    --python-version 3.14 --all-extras --upgrade pyproject.toml -o constraints.txt
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .testmondata*
