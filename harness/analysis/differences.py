@@ -1,9 +1,14 @@
 """Shortens long texts so that the place where they differ stays visible."""
 
 from collections.abc import Sequence
-from os.path import commonprefix
 
 _CUT = "..."
+
+
+def common_prefix_length(*texts: str) -> int:
+    """Return how many characters all texts share at their beginning."""
+    first, last = min(texts), max(texts)  # what these share, all between them share too
+    return next((at for at, letter in enumerate(first) if letter != last[at]), len(first))
 
 
 def differing_parts(texts: Sequence[str], limit: int) -> tuple[list[str], int]:
@@ -11,7 +16,7 @@ def differing_parts(texts: Sequence[str], limit: int) -> tuple[list[str], int]:
 
     That position is 0 if they are all equal.
     """
-    prefix_length = len(commonprefix(texts)) if len({*texts}) > 1 else 0  # noqa: RUF071 - not paths
+    prefix_length = common_prefix_length(*texts) if len({*texts}) > 1 else 0
     is_long = any(len(text) > limit for text in texts)
 
     # If the common prefix would fill more than half of the space, keep only its end as context.

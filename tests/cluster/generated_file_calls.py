@@ -129,7 +129,11 @@ class Calls:
             return os.lseek(file.fileno(), self._size(), self._pick(os.SEEK_DATA, os.SEEK_HOLE))
 
     def copy_range(self):
-        return os.copy_file_range(self._file(), self._file(), self._size(), 0, self._size())
+        source, target, size = self._file(), self._file(), ctypes.c_size_t(self._size())
+        offsets = [ctypes.byref(ctypes.c_int64(offset)) for offset in (0, self._size())]
+        copied = libc.copy_file_range(source, offsets[0], target, offsets[1], size, 0)
+        check(min(copied, 0))
+        return copied
 
     def lock(self):
         fcntl.flock(self._file(), self._pick(fcntl.LOCK_EX, fcntl.LOCK_UN) | fcntl.LOCK_NB)

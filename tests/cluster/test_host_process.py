@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.cluster.agent import pidfd
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.embedded.host import REBOOT_STATUS, HostProcess
 
@@ -16,7 +17,7 @@ def test_kill_is_possible_while_its_death_is_awaited(monkeypatch):
     """This happens on Ctrl-C during a reboot."""
     with subprocess.Popen(["sleep", "60"]) as process:
         host_process = HostProcess(None, 1, process)
-        host_process._init_pidfd = os.pidfd_open(process.pid)
+        host_process._init_pidfd = pidfd.open_process(process.pid)
         host_process.kill()
         close = os.close
 

@@ -95,7 +95,7 @@ class Changer:
 
     def do_copy(self):
         offset = self.rng.choice([None, self.size()])
-        os.copy_file_range(self.file(), self.file(), self.size(), 0, offset)
+        os.copy_file_range(self.file(), self.file(), self.size(), 0, offset)  # noqa: TID251 - on a node
 
     def do_sendfile(self):
         os.sendfile(self.file(), self.file(), 0, self.size())

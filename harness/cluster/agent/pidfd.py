@@ -20,14 +20,14 @@ def open_process(pid: int) -> int:
     Raises: ProcessLookupError when there is no such process, OSError where the kernel refuses.
     """
     if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
+        return os.pidfd_open(pid)  # noqa: TID251
     return _system_call(_OPEN, pid, 0)
 
 
 def send_signal(descriptor: int, number: int) -> None:
     """Send a signal to a descriptor's process. Raises: ProcessLookupError if it has ended."""
     if hasattr(signal, "pidfd_send_signal"):
-        signal.pidfd_send_signal(descriptor, number)
+        signal.pidfd_send_signal(descriptor, number)  # noqa: TID251
     else:
         _system_call(_SEND_SIGNAL, descriptor, number, None, 0)
 

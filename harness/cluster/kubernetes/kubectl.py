@@ -5,6 +5,7 @@ import functools
 import json
 import os
 import subprocess
+import tempfile
 import weakref
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -108,7 +109,8 @@ class PodAgent(LocalAgent):
     def __init__(self, node: str, kubectl: Kubectl) -> None:
         super().__init__(node, Path())
         self._kubectl = kubectl
-        self._errors = os.memfd_create("errors")
+        with tempfile.TemporaryFile() as file:
+            self._errors = os.dup(file.fileno())
         weakref.finalize(self, os.close, self._errors)
 
     def _start(self, argv: Sequence[str]) -> Process:

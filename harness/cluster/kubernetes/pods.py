@@ -4,11 +4,11 @@ A *node* is splitbrain's name for a member of the tested cluster, and outlives i
 Kubernetes calls a node is a *machine* here. A pod is *leaving* once its deletion has begun.
 """
 
-import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from splitbrain.analysis.differences import common_prefix_length
 from splitbrain.core.errors import UsageError
 
 RUN_LABEL = "splitbrain-run"
@@ -153,7 +153,7 @@ def assign_pods(
         for pod in new_pods
         if pod.name == node or pod.name not in nodes
     ]
-    pairs.sort(key=lambda pair: -len(os.path.commonprefix((pair[0], pair[1].name))))  # noqa: RUF071
+    pairs.sort(key=lambda pair: -common_prefix_length(pair[0], pair[1].name))
     for node, pod in pairs:
         if node not in pod_by_node and pod.uid in unassigned:
             pod_by_node[node] = unassigned.pop(pod.uid)

@@ -1,11 +1,10 @@
 """Words for the versions of a replicated key: their write ids, vector clocks and values."""
 
 from collections.abc import Iterable
-from os.path import commonprefix
 
 import msgspec
 
-from splitbrain.analysis.differences import differing_parts
+from splitbrain.analysis.differences import common_prefix_length, differing_parts
 
 CUT_MARKS = 6
 """The room for "..." at both ends of a shortened text."""
@@ -38,7 +37,7 @@ def told_apart(text: str, others: Iterable[str], limit: int) -> str:
         return text
     closest = max(
         (other for other in others if other != text),
-        key=lambda other: len(commonprefix([text, other])),  # noqa: RUF071 - not paths
+        key=lambda other: common_prefix_length(text, other),
         default=text,
     )
     parts, _ = differing_parts([text, closest], limit - CUT_MARKS)
