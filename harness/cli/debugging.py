@@ -108,7 +108,7 @@ class _TracebackPrinter(logging.Handler):
 def _is_quit(error: BaseException) -> bool:
     """Return whether an exception comes from pdb's `quit` command.
 
-    That command raises `BdbQuit`, or since Python 3.14 `SystemExit` from pdb's method `do_quit`.
+    After `breakpoint()` it raises `SystemExit` in pdb's method `do_quit`, otherwise `BdbQuit`.
     """
     names = (frame.f_code.co_name for frame, _ in traceback.walk_tb(error.__traceback__))
     return isinstance(error, bdb.BdbQuit) or (isinstance(error, SystemExit) and "do_quit" in names)

@@ -44,6 +44,8 @@ def test_the_run_waits_at_a_breakpoint_and_reports_the_exception(page):
             terminal.type("continue\n")
             shown += terminal.until("(Pdb) ")
         terminal.type("quit\n")
+        terminal.until("Quit anyway? [y/n] ")
+        terminal.type("y\n")
         code, report = terminal.finish()
     assert shown.count("Traceback") == 1
     assert code == UNKNOWN
