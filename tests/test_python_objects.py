@@ -226,7 +226,7 @@ def test_no_other_system_is_tested_in_place_of_that_of_the_project(runner, monke
 @pytest.mark.parametrize(("command", "typed"), [(run, RunArguments), (hunt, HuntArguments)])
 def test_the_typed_arguments_are_the_options(command, typed):
     names = options_by_name(command).keys() - {"for", "limit_s", "shows_coverage"}
-    assert typed.__annotations__.keys() == names
+    assert typed.__optional_keys__ == names
 
 
 def test_two_checkers_of_one_name_get_advice(runner):

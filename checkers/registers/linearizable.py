@@ -60,6 +60,7 @@ from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
+from splitbrain.core.plugin import implements
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown
 
@@ -360,7 +361,7 @@ def _validate_specification(model: object) -> Specification | None:
     if isinstance(model, Model):
         message = f"the built-in model {model.name} is chosen by its name: model={model.name!r}"
         raise ContractError(message)
-    if not isinstance(model, Specification) or not callable(model.step) or model.initial is None:
+    if not implements(model, Specification) or not callable(model.step):
         raise ContractError(
             f"the model {model!r} must have `initial`, which is not None, and `step(state, "
             "operation)`"

@@ -7,7 +7,7 @@ search. Both have a `step` function from a state and an operation to the next st
 
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 import numpy as np
 
@@ -25,7 +25,6 @@ State = Hashable
 """A state of an object. Equal states are equal Python values, and never None."""
 
 
-@runtime_checkable
 class Specification(Protocol):
     """A sequential specification, which a linearizable history must match.
 

@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from splitbrain.core.plugin import read_signature
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
 from splitbrain.plugins.adapter import Adapter
@@ -30,7 +31,7 @@ def _infer_parameters(checker: object) -> dict[str, Value]:
         return {}
 
     parameters = {}
-    for name in inspect.signature(constructor).parameters:
+    for name in read_signature(constructor).parameters:
         for attribute in (f"_{name}", name):
             with suppress(AttributeError, ValueError):
                 parameters[name] = require_value(getattr(checker, attribute))

@@ -2,6 +2,7 @@
 
 from splitbrain import catalog
 from splitbrain.controller.faults.testbed import make_testbed, why_not
+from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
 
 INTRO = """\
@@ -33,7 +34,7 @@ def cell(fault: str, name: str) -> str:
     kind = catalog.cluster_kind(name)
     if kind.is_simulated:
         system, cluster = catalog.system("raft", {}, seed=0), catalog.cluster(name, node_count=3)
-        assert isinstance(cluster, SimulatedCluster)
+        assert implements(cluster, SimulatedCluster)
         cluster.deploy(require_simulated(system), 0)
         reason = why_not(catalog.nemesis(fault), make_testbed(system, cluster), cluster)
         return "no" if reason else "yes"

@@ -4,14 +4,13 @@ A cluster that lacks a method, has the wrong parameters or has no name is refuse
 instead of failing in the middle of a run.
 """
 
-import inspect
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import implemented, read_signature
 from splitbrain.core.system import System
 from splitbrain.plugins.calls import as_plugin_error
 from splitbrain.plugins.role_systems import own_system
@@ -88,7 +87,7 @@ def _require_call(method: object, name: str, count: int) -> None:
     if not callable(method):
         raise ContractError(f"{name} must be a method, not {method!r}")
     try:
-        inspect.signature(method).bind(*range(count))
+        read_signature(method).bind(*range(count))
     except TypeError as error:
         arguments_text = f"{count} argument{'' if count == 1 else 's'}"
         raise ContractError(

@@ -11,10 +11,12 @@ import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise
 
+from splitbrain.core.plugin import read_signature
+
 
 def described(item: Callable[..., object]) -> dict[str, str]:
     """Return what the docstring of a class says about its fields."""
-    parameters = inspect.signature(item).parameters
+    parameters = read_signature(item).parameters
     meanings = _parse_field_meanings(inspect.getdoc(item) or "", parameters)
     meanings |= _read_field_docstrings(item)
     return {name: " ".join(text.split()) for name, text in meanings.items()}

@@ -48,6 +48,7 @@ from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.fault import FORMER_KINDS
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import read_signature
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
@@ -523,7 +524,7 @@ def _signature(factory: Callable[..., object]) -> inspect.Signature | None:
     if isinstance(factory, type) and _has_no_constructor(factory):
         return inspect.Signature()  # to find that out, inspect would copy all of sys.modules
     try:
-        return inspect.signature(factory)
+        return read_signature(factory)
     except TypeError, ValueError:
         return None  # a builtin without a signature
 

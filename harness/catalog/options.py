@@ -1,7 +1,6 @@
 """The options of a system and the parameters of a workload, as their classes describe them."""
 
 import dataclasses
-import inspect
 import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, get_args, get_origin, get_type_hints
@@ -11,6 +10,7 @@ import msgspec
 from splitbrain.catalog.field_docs import described
 from splitbrain.catalog.lookup import system_factory, workload
 from splitbrain.core.errors import UsageError
+from splitbrain.core.plugin import read_signature
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ def _options(factory: Callable[..., object]) -> list[Option]:
     types = _types(factory)
     default_factories = _default_factories(factory)
     options = []
-    for name, parameter in inspect.signature(factory).parameters.items():
+    for name, parameter in read_signature(factory).parameters.items():
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             continue
 

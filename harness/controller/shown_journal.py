@@ -1,12 +1,11 @@
 """A journal that shows each record before the run acts on it, for `--debug`."""
 
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
 from splitbrain.core.journal import Record, encode, read_record
 from splitbrain.store.journal_file import Journal
 
 
-@runtime_checkable
 class RecordMonitor(Protocol):
     """A monitor that also wants the records of the journal."""
 

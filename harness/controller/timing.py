@@ -31,6 +31,7 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.facets import CallLater
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Header, Note
+from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
 from splitbrain.deprecated.clients import with_exchange
 from splitbrain.plugins.calls import call_plugin, is_users
@@ -317,7 +318,7 @@ class VirtualTiming(Timing):
 
 def make_timing(experiment: Experiment) -> Timing:
     """Return the timing for a run: virtual on a simulated cluster, else real."""
-    if not isinstance(experiment.cluster, SimulatedCluster):
+    if not implements(experiment.cluster, SimulatedCluster):
         return Timing(has_users_workload=experiment.has_users_workload)
     plugins = (experiment.system, *experiment.nemeses.values())
     has_users_code = experiment.has_users_workload or any(map(is_users, plugins))

@@ -151,7 +151,6 @@ class Directions(IntFlag):
     """Talk only to the own node, until other directions come."""
 
 
-@runtime_checkable
 class Directable(Protocol):
     """Optional interface of a client that can follow a test's directions."""
 
@@ -222,7 +221,6 @@ class Observation(msgspec.Struct, frozen=True, gc=False):
     value: Value = None
 
 
-@runtime_checkable
 class ListeningCore(Protocol):
     """Optional interface of a client core that receives pushed messages.
 

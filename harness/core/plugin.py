@@ -28,7 +28,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
-from typing import Annotated, Any, cast, get_args, get_origin
+from typing import Annotated, Any, TypeIs, cast, get_args, get_origin, get_protocol_members
 
 
 class Duration(Enum):
@@ -128,8 +128,8 @@ class Plugin:
 def _allow_as_parent_of_protocols(base: type) -> None:
     """Add a base class to the classes that a `Protocol` may extend although they are no protocols.
 
-    From Python 3.12 on, the metaclass of `Protocol` rejects other parents before any hook of ours
-    runs. Its list of exceptions is private; without that list, only such older code fails.
+    The metaclass of `Protocol` rejects other parents before any hook of ours runs.
+    Its list of exceptions is private; without that list, only such older code fails.
     """
     names_by_module = getattr(typing, "_PROTO_ALLOWLIST", {})
     names_by_module[base.__module__] = [*names_by_module.get(base.__module__, ()), base.__name__]
@@ -202,7 +202,7 @@ def read_signature(function: Callable[..., object]) -> inspect.Signature:
 
     `inspect.signature` alone evaluates them, and so raises NameError.
     """
-    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)  # noqa: TID251
 
 
 def implemented[F: Callable[..., object]](bound: F) -> F | None:
@@ -210,6 +210,16 @@ def implemented[F: Callable[..., object]](bound: F) -> F | None:
     function = getattr(bound, "__func__", bound)
     is_default = inspect.isfunction(function) and function in _BASE_METHOD_SPECS
     return None if is_default else bound
+
+
+def implements[T](instance: object, protocol: Callable[..., T]) -> TypeIs[T]:
+    """Return whether an object has all members of a protocol, and none of them is None.
+
+    `isinstance` does not ask `__getattr__`, and so misses the members of a user's wrapper that
+    forwards them. A client's `listen` would then never be called.
+    """
+    members = get_protocol_members(cast("type", protocol))
+    return all(getattr(instance, name, None) is not None for name in members)
 
 
 def is_harness_module(name: str) -> bool:

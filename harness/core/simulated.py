@@ -12,7 +12,7 @@ directly, and is not a client's request. A *client core* is the logic of a clien
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, NoReturn, Protocol
 
 import msgspec
 
@@ -22,7 +22,7 @@ from splitbrain.core.evidence import Message
 from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.plugin import unwrapped
+from splitbrain.core.plugin import implements, unwrapped
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 
@@ -128,7 +128,6 @@ class Booted:
     """Lines for the daemon's log."""
 
 
-@runtime_checkable
 class Simulated(Protocol):
     """Optional interface of a system that can run in the simulator.
 
@@ -167,7 +166,7 @@ class Simulated(Protocol):
 def require_simulated(system: object) -> Simulated:
     """Return the system if it can be simulated. Raises: UsageError if it cannot."""
     instance = unwrapped(system)
-    if not isinstance(instance, Simulated):
+    if not implements(instance, Simulated):
         name = getattr(system, "name", type(instance).__name__)
         raise UsageError(
             f"the system {name!r} cannot run in the simulator: it has no nodes and clients without "
@@ -182,7 +181,6 @@ def require_hosted(system: object) -> None:
         _refuse_hosts(system)
 
 
-@runtime_checkable
 class SimulatedCluster(Protocol):
     """A cluster in virtual time, as seen by the code that drives a run.
 

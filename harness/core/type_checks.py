@@ -9,14 +9,13 @@ attribute, or of the method's result. For example, for an attribute of the type 
 """
 
 import dataclasses
-import inspect
 from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum
 from os import PathLike
 from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin
 
-from splitbrain.core.plugin import Member, Plugin
+from splitbrain.core.plugin import Member, Plugin, read_signature
 
 ANYTHING = "anything"
 _SIMPLE: Mapping[object, tuple[str, Callable[[object], bool]]] = {
@@ -61,7 +60,7 @@ def misfit(member: Member, value: Any) -> str | None:  # noqa: ANN401
         words, fits = make_type_check(member)
         return None if fits(value) else words
     try:
-        inspect.signature(value).bind(*member.parameters)
+        read_signature(value).bind(*member.parameters)
     except TypeError:
         return f"a method that takes ({', '.join(member.parameters)})"
     except ValueError:

@@ -6,7 +6,7 @@ from splitbrain import catalog
 from splitbrain.catalog.builtins import MAELSTROM_WORKLOADS
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
-from splitbrain.core.plugin import implemented, unwrapped
+from splitbrain.core.plugin import implemented, implements, unwrapped
 from splitbrain.core.roles import node_count
 from splitbrain.core.simulated import Simulated, require_simulated
 from splitbrain.core.value import Value
@@ -19,7 +19,7 @@ NODES = 5
 
 def is_simulated(system: str) -> bool:
     """Return whether a system can run in the simulator."""
-    return isinstance(unwrapped(catalog.system(system, {}, seed=0)), Simulated)
+    return implements(unwrapped(catalog.system(system, {}, seed=0)), Simulated)
 
 
 def supports(

@@ -120,11 +120,11 @@ class HuntArguments(_Common, _Distribution, total=False):
 def find_start_problem(arguments: Mapping[str, object]) -> str | None:
     """Return why `start` cannot take one of these arguments; None if it takes all."""
     for name in arguments:
-        if name in StartArguments.__annotations__:
+        if name in StartArguments.__optional_keys__:
             continue
-        if name in RunArguments.__annotations__:
+        if name in RunArguments.__optional_keys__:
             return f"start() makes one run with the faults of its block: use run() for {name}="
         accepted = ["load", "expect", "configure", "stopped", "after_crash"]
-        accepted += StartArguments.__annotations__
+        accepted += sorted(StartArguments.__optional_keys__)
         return f"start() has no argument {name!r}; {did_you_mean(name, accepted)}"
     return None

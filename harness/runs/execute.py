@@ -24,6 +24,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.journal import INTERRUPTED, Phase
 from splitbrain.core.meanings import Meanings
+from splitbrain.core.plugin import implements
 from splitbrain.core.run import Activity, Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import recovery_bound_s
@@ -213,7 +214,7 @@ def _reporting_stalls_to(
     monitor: Monitor, experiment: Experiment
 ) -> contextlib.AbstractContextManager[object]:
     """Return a context that warns if the simulator's time stands still. Elsewhere it is idle."""
-    if not isinstance(experiment.cluster, SimulatedCluster):
+    if not implements(experiment.cluster, SimulatedCluster):
         return contextlib.nullcontext()
 
     def report_stall(text: str) -> None:

@@ -15,6 +15,7 @@ from splitbrain.controller.experiment import RunOutcome
 from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
+from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.plugins.calls import Supervision, supervised, supervision
@@ -49,7 +50,7 @@ def simulate(
     ready = prepared or prepare(plan if is_simulated else replace(plan, cluster="sim"))
     experiment = ready.experiment
     cluster = experiment.cluster
-    if not isinstance(cluster, SimulatedCluster):
+    if not implements(cluster, SimulatedCluster):
         raise UsageError(f"the cluster {cluster.name!r} is not a simulator")
 
     run = MemoryRun(f"sim-{plan.seed}")

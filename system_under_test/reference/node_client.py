@@ -20,6 +20,7 @@ from splitbrain.core.client import (
     Unreachable,
 )
 from splitbrain.core.host import Topology
+from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import AskAll
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.every_node import LEADER_LIMIT_S, ask_every_node
@@ -61,7 +62,7 @@ class NodeClient:
 
     def listen(self, sink: Sink) -> None:
         """Pass pushed messages to `sink`, if the core listens at all."""
-        if isinstance(self.core, ListeningCore):
+        if implements(self.core, ListeningCore):
             self._listener = Listener(self.core, self._lock, self._connect, sink)
 
     def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:

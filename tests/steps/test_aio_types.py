@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import typing
+from annotationlib import Format, get_annotations
 
 import pytest
 
@@ -67,11 +68,15 @@ def list_methods(original):
     return {name: inspect.unwrap(method) for name, method in methods if not name.startswith("_")}
 
 
+def read_result(method):
+    return get_annotations(method, format=Format.STRING)["return"]
+
+
 def find_mirrored_result(original, method):
     """Return the class that a method returns, if that has steps of its own."""
-    annotation = method.__annotations__["return"]
+    annotation = read_result(method)
     if annotation == "R":  # of a client
-        annotation = original.call.__annotations__["return"]
+        annotation = read_result(original.call)
     result = method.__globals__.get(annotation)
     has_steps = inspect.isclass(result) and issubclass(result, Handle | LiveClient)
     return result if has_steps and result is not CommandResult else None

@@ -416,9 +416,7 @@ def test_a_run_ended_by_user_code_is_judged_by_its_journal(tmp_path: Path) -> No
     text = (tmp_path / "blunder.py").read_text()
     (tmp_path / "blunder.py").write_text(text + SETTLES)
     result = simulate(plan)
-    assert "ZeroDivisionError: integer division or modulo by zero (blunder.py, line " in str(
-        result.failure
-    )
+    assert "ZeroDivisionError: division by zero (blunder.py, line " in str(result.failure)
     assert len(result.evidence.history) > 20
     assert result.status is result.verdicts["linearizable"].status is Status.INVALID
     assert result.evidence.logs

@@ -19,6 +19,7 @@ from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
+from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan
 from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.value import Value
@@ -130,8 +131,8 @@ def _kinds_for(system: str) -> Sequence[str]:
     """Return the kinds of fault that a correct system survives and the simulator supports."""
     built = catalog.system(system, {}, seed=0)
     cluster = catalog.cluster(SIM, node_count=LOAD.node_count)
-    assert isinstance(built, Simulated)
-    assert isinstance(cluster, SimulatedCluster)
+    assert implements(built, Simulated)
+    assert implements(cluster, SimulatedCluster)
     cluster.deploy(built, 0)
     testbed = make_testbed(built, cluster)
     return [

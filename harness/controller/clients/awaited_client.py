@@ -5,6 +5,7 @@ from inspect import iscoroutinefunction
 from typing import cast
 
 from splitbrain.core.client import AsyncClient, Client, Reply, Sink, Streaming
+from splitbrain.core.plugin import implements
 from splitbrain.core.value import Value
 
 
@@ -28,7 +29,7 @@ class AwaitedClient:
         self._loop.call(partial(self.__wrapped__.open, node, session), None)
 
     def listen(self, sink: Sink) -> None:
-        if isinstance(self.__wrapped__, Streaming):
+        if implements(self.__wrapped__, Streaming):
             self._loop.call(partial(self.__wrapped__.listen, sink), None)
 
     def invoke(self, f: str, key: Value, argument: Value, timeout_s: float) -> Reply:

@@ -43,6 +43,7 @@ from splitbrain.core.client import (
 )
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.journal import Complete, Note, Observe, encode
+from splitbrain.core.plugin import implements
 from splitbrain.core.redirects import FORMS_LIMIT, error_form, redirect_note
 from splitbrain.core.value import Value
 from splitbrain.plugins import abandoned_tasks, client_exceptions
@@ -193,7 +194,7 @@ class ClientThread(threading.Thread):
     def _keep_client(self) -> bool:
         """Set the client aside for the worker's next process, and return whether that was done."""
         client = self._client
-        if client is None or isinstance(client, Streaming):  # see `_is_lasting`
+        if client is None or implements(client, Streaming):  # see `_is_lasting`
             return False
         if not (self._has_lasting_client or getattr(client, "keep_after_timeout", False) is True):
             return False
@@ -236,9 +237,9 @@ class ClientThread(threading.Thread):
 
     def _is_lasting(self, client: Client | Fail) -> bool:
         # In a class that is no `ConnectedClient`, that name may mean anything.
-        if not isinstance(client, Directable) or getattr(client, "keep_connection", 0) is not True:
+        if not implements(client, Directable) or getattr(client, "keep_connection", 0) is not True:
             return False
-        if isinstance(client, Streaming):  # its messages would be recorded for the old process
+        if implements(client, Streaming):  # its messages would be recorded for the old process
             if self.process == 0:
                 self._warn(_LISTENER_IS_REPLACED)
             return False
@@ -334,7 +335,7 @@ def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> 
     try:
         client = make_blocking(factory())
         client.open(node, session)
-        if isinstance(client, Streaming):
+        if implements(client, Streaming):
             client.listen(sink)
     except BaseException as error:  # noqa: BLE001 - the next operation tries again
         keep_traceback(error, "open")
@@ -346,7 +347,7 @@ def open_client(factory: ClientFactory, node: str, session: int, sink: Sink) -> 
 
 def _pass_directions(client: Client, directions: Directions) -> None:
     with suppress(BaseException):  # the operation will show what is wrong with the client
-        if isinstance(client, Directable):
+        if implements(client, Directable):
             client.follow_directions(directions)
 
 

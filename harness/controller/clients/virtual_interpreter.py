@@ -36,6 +36,7 @@ from splitbrain.core.client import (
 )
 from splitbrain.core.errors import ERRORS_AND_EXITS
 from splitbrain.core.generator import Generator
+from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.store.journal_file import Journal
 from splitbrain.values.sizes import ValueSettings
@@ -196,7 +197,7 @@ class VirtualInterpreter(EventInterpreter):
         return core
 
     def _make_listener(self, worker: Worker, core: ClientCore) -> VirtualListener | None:
-        if not isinstance(core, ListeningCore):
+        if not implements(core, ListeningCore):
             return None
         session = worker.process
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 import msgspec
 
@@ -14,7 +14,7 @@ from splitbrain.core.builds import Move
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ERRORS_AND_EXITS
 from splitbrain.core.host import Topology
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import implemented, implements
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
 from splitbrain.plugins.role_systems import parts_of
@@ -25,7 +25,6 @@ _POLL_S = 0.1
 _TRIES_FOR_OLD_VERSION = 3
 
 
-@runtime_checkable
 class ReplacesDaemons(Protocol):
     """Daemons that can be replaced by others."""
 
@@ -64,7 +63,7 @@ class Upgrades:
         """
         topology = self.cluster.topology
         daemons = self.cluster.daemons
-        assert isinstance(daemons, ReplacesDaemons)
+        assert implements(daemons, ReplacesDaemons)
         old_specs = daemons.get_specs(node)
         new_specs = system.daemons(node, topology)
         limit_s = _VERSION_LIMIT_S * topology.pace

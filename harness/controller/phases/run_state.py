@@ -21,6 +21,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import LEFTOVER_FACT
 from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Phase
+from splitbrain.core.plugin import implements
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.system import recovery_bound_s
@@ -58,7 +59,7 @@ class RunState:
         """The clock and the ways to wait, in real or virtual time."""
 
         self.journal: Journal = directory.create_journal()
-        if isinstance(monitor, RecordMonitor):  # `--debug` shows each record
+        if implements(monitor, RecordMonitor):  # `--debug` shows each record
             self.journal = ShownJournal(self.journal, monitor)
         self.records = RunJournal(self.journal, self.timing, control)
         """Writes the controller's own records, such as phases and notes, to the journal."""

@@ -29,6 +29,7 @@ from splitbrain.core.client import Directable
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.nemesis import Nemesis
+from splitbrain.core.plugin import implements
 from splitbrain.core.value import Value
 from splitbrain.plugins.calls import call_plugin
 from splitbrain.store.evidence_so_far import EvidenceSoFar
@@ -130,7 +131,7 @@ def _has_directable_clients(run: RunState) -> bool:
         return False
     with suppress(Exception):  # the clients' threads report that
         factory = run.system.client(run.experiment.vocabulary, run.cluster.topology)
-        return isinstance(call_plugin("creating a client", factory), Directable)
+        return implements(call_plugin("creating a client", factory), Directable)
     return False
 
 

@@ -28,7 +28,7 @@ from splitbrain.core.fault_targets import targets_matched_node
 from splitbrain.core.host import Topology
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.nemesis import Nemesis, resolved_by
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import implemented, implements
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import DaemonSpec, System
@@ -164,7 +164,7 @@ def _list_daemon_names(system: System, cluster: Cluster, seed: int) -> Mapping[s
     """Return the names of each node's daemons; none if they are known only during a run."""
     specs: Mapping[str, Sequence[DaemonSpec]] = {}
     with contextlib.suppress(Exception):  # the system may need to see its hosts first
-        if isinstance(cluster, SimulatedCluster):
+        if implements(cluster, SimulatedCluster):
             specs = cluster.deploy(require_simulated(system), seed)
         # In a cluster of containers, the cluster itself defines the daemons.
         elif cluster.daemons_of(cluster.topology.nodes[0]):

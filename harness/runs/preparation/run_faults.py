@@ -33,7 +33,7 @@ from splitbrain.core.effects import STOPPING_EFFECTS, Effect, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
 from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
 from splitbrain.core.nemesis import Nemesis, by_kind
-from splitbrain.core.plugin import implemented
+from splitbrain.core.plugin import implemented, implements
 from splitbrain.core.roles import require_role, split_aim
 from splitbrain.core.run import CATCH_UP, DRAWINGS, FOR_FAILOVER, Plan
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
@@ -124,7 +124,7 @@ def make_schedule(
     For real hosts, unsupported faults are known only during the run, which leaves them out.
     """
     available = dict(nemeses)
-    if isinstance(cluster, SimulatedCluster):
+    if implements(cluster, SimulatedCluster):
         with plugin_code(plan.system):
             cluster.deploy(require_simulated(system), plan.seed)
         with plugin_code(f"the nemeses {', '.join(nemeses)}"):

@@ -15,7 +15,7 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import ERRORS_AND_EXITS, ContractError, PluginError, UsageError
 from splitbrain.core.facts import Facts
 from splitbrain.core.operation import DELETE, Function, Vocabulary
-from splitbrain.core.plugin import implemented, is_harness_module
+from splitbrain.core.plugin import implemented, implements, is_harness_module
 from splitbrain.core.run import Plan
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import System
@@ -177,7 +177,7 @@ def _require_client(system: System, cluster: Cluster, vocabulary: Vocabulary) ->
     A refusal is a UsageError. On real nodes other errors are ignored, since the system may need
     running hosts. Return the factory, or None after such an error and in the simulator.
     """
-    if isinstance(cluster, SimulatedCluster):
+    if implements(cluster, SimulatedCluster):
         with plugin_code(system.name):
             client_cores(system, vocabulary, cluster.topology)
         return None

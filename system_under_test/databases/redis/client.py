@@ -6,7 +6,6 @@ means that the operation had no effect. For a later error, the method `meaning` 
 effect), MOVED (no effect, and the client must connect again) or UNKNOWN (it may have had one).
 """
 
-import inspect
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import closing
@@ -20,6 +19,7 @@ from redis.retry import Retry
 
 from splitbrain.core.client import Ok, Reply
 from splitbrain.core.operation import OPENING_BALANCES
+from splitbrain.core.plugin import read_signature
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
@@ -77,7 +77,7 @@ def _choose_plain_handshake() -> Mapping[str, Any]:
     known = {
         name
         for base in Connection.__mro__
-        for name in inspect.signature(base.__init__).parameters  # type: ignore[misc]
+        for name in read_signature(base.__init__).parameters  # type: ignore[misc]
     }
     unnamed = ["driver_info"] if "driver_info" in known else ["lib_name", "lib_version"]
     settings = {"protocol": 2, **dict.fromkeys(unnamed)}

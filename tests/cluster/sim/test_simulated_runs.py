@@ -13,6 +13,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import At, Fault, Schedule
+from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.verdict import Status
@@ -63,7 +64,7 @@ def test_runs_depend_only_on_the_seed() -> None:
 
 
 SIMULATED = [
-    name for name in catalog.SYSTEMS if isinstance(catalog.system(name, {}, seed=1), Simulated)
+    name for name in catalog.SYSTEMS if implements(catalog.system(name, {}, seed=1), Simulated)
 ]
 
 
@@ -176,8 +177,8 @@ def test_system_without_simulation_is_rejected(tmp_path: Path) -> None:
 
 
 def test_only_the_simulator_is_a_simulated_cluster() -> None:
-    assert isinstance(catalog.cluster("sim", node_count=3), SimulatedCluster)
-    assert not isinstance(catalog.cluster("embedded", node_count=3), SimulatedCluster)
+    assert implements(catalog.cluster("sim", node_count=3), SimulatedCluster)
+    assert not implements(catalog.cluster("embedded", node_count=3), SimulatedCluster)
 
 
 TURNS = """
