@@ -136,8 +136,12 @@ HEARTBEAT = Heartbeat()
 
 
 def _has_debugger() -> bool:
-    """Return whether an editor's debugger is loaded, or pdb traces this thread."""
-    return "pydevd" in sys.modules or getattr(sys.gettrace(), "__module__", None) == "bdb"
+    """Return whether an editor's debugger is loaded, or pdb traces in one of its two ways."""
+    return (
+        "pydevd" in sys.modules
+        or sys.monitoring.get_tool(sys.monitoring.DEBUGGER_ID) is not None
+        or getattr(sys.gettrace(), "__module__", None) == "bdb"
+    )
 
 
 def _end_child(pid: int) -> None:

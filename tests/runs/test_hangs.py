@@ -306,13 +306,16 @@ def test_a_heartbeat_for_one_run_leaves_nothing_behind(monitors, has_event_loop)
     assert [Path(f"/proc/{pid}").exists() for pid in monitors] == [False, False]
 
 
-@pytest.mark.parametrize("debugger", ["pydevd", "pdb"])
+@pytest.mark.parametrize("debugger", ["pydevd", "settrace", "monitoring"])
 def test_a_debugged_process_has_no_monitor(monitors, monkeypatch, debugger):
-    if debugger == "pdb":
-        monkeypatch.setattr(sys, "gettrace", lambda: bdb.Bdb().trace_dispatch)
-    else:
+    def beat():
+        heartbeat = Heartbeat()
+        with heartbeat.enabled(2):
+            heartbeat.beat(600)
+
+    if debugger == "pydevd":
         monkeypatch.setitem(sys.modules, debugger, bdb)
-    heartbeat = Heartbeat()
-    with heartbeat.enabled(2):
-        heartbeat.beat(600)
+        beat()
+    else:  # the two ways in which pdb traces
+        bdb.Bdb(backend=debugger).runcall(beat)
     assert not monitors
