@@ -5,7 +5,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import product
-from types import UnionType
 from typing import Literal, Union, get_args, get_origin, get_type_hints
 
 from page_generators.markers import filled
@@ -139,7 +138,7 @@ def _literals(kind: object) -> Sequence[Value]:
     origin = get_origin(kind)
     if origin is Literal:
         return get_args(kind)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return [value for part in get_args(kind) for value in _literals(part)]
     return (False, True) if kind is bool else ()
 

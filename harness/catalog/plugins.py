@@ -8,7 +8,7 @@ from functools import cache
 from itertools import takewhile
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import is_harness_module
@@ -111,7 +111,7 @@ def _read_entry_points(_search_path: tuple[str, ...]) -> EntryPoints:
     """
     from importlib.metadata import entry_points  # noqa: PLC0415 - slow to import
 
-    return cast("EntryPoints", entry_points())  # Python 3.11 has another class with `select`
+    return entry_points()
 
 
 def _list_defined_classes(module: ModuleType) -> list[str]:
@@ -171,6 +171,9 @@ def missing_extra(name: str, error: ModuleNotFoundError) -> UsageError:
     """Return the error for a built-in whose library is not installed."""
     message = f"{name} needs the Python package {error.name}"
     extra = DRIVER_EXTRAS.get(str(error.name).partition(".")[0], "databases")
+    if extra == "cassandra" and sys.version_info >= (3, 15):
+        message += ", which has no build for Python 3.15 yet"
+        return UsageError(message, advice="install splitbrain[cassandra] with Python 3.14")
     return UsageError(message, advice=f"pip install 'splitbrain[{extra}]'")
 
 

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import fields
 from pathlib import Path
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 import click
@@ -106,7 +106,7 @@ def _list_code_in_script(script: Script | None) -> Iterator[str]:
 
 def _is_number_or_choice(kind: object) -> bool:
     """Return whether a type allows only numbers, booleans, None or fixed literals."""
-    if get_origin(kind) in (Union, UnionType):
+    if get_origin(kind) is Union:
         return all(map(_is_number_or_choice, get_args(kind)))
     return kind in (bool, int, float, NoneType) or get_origin(kind) is Literal
 

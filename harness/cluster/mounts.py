@@ -11,13 +11,12 @@ MOVE = 0x2000
 RECURSIVE = 0x4000
 PRIVATE = 0x40000
 SLAVE = 0x80000
-_CLONE_NEWNS = 0x20000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def unshare_mounts(propagation: int = SLAVE) -> None:
     """Enter a new mount namespace, from which no mount reaches the machine. Raises: OSError."""
-    require_success(_libc.unshare(_CLONE_NEWNS))
+    os.unshare(os.CLONE_NEWNS)
     mount("none", "/", RECURSIVE | propagation)
 
 

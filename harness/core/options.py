@@ -9,7 +9,6 @@ import dataclasses
 import re
 from collections.abc import Mapping, Sequence
 from functools import cache
-from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -122,9 +121,7 @@ def _get_fields(kind: type[msgspec.Struct]) -> Mapping[str, msgspec.structs.Fiel
 @cache
 def _list_structs(annotation: object) -> tuple[type[msgspec.Struct], ...]:
     """Return the struct classes in a type: `(A,)` for `A`, and `(A, B)` for `A | B | None`."""
-    members = (
-        get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
-    )
+    members = get_args(annotation) if get_origin(annotation) is Union else (annotation,)
     return tuple(
         member
         for member in members

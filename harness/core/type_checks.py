@@ -12,7 +12,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum
 from os import PathLike
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Any, Union, get_args, get_origin
 
 from splitbrain.core.plugin import Member, Plugin, read_signature
@@ -80,7 +80,7 @@ def is_list(hint: object) -> bool:
 
 
 def _union_members(hint: object) -> tuple[Any, ...]:
-    return get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+    return get_args(hint) if get_origin(hint) is Union else (hint,)
 
 
 def _fits(value: object, hint: object) -> bool:

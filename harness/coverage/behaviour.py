@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
-from itertools import groupby, islice
+from itertools import batched, groupby
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -53,12 +53,11 @@ NAME_LIMIT = 160
 
 # Each line is masked independently, so that it has the same name in every run and on every machine.
 # Methods that learn templates from previous lines, such as Drain, give one line several names.
-# Atomic groups, since Debian 12's Python 3.11.2 lets `(?:...)*+` keep a part of a failed attempt.
-_ID = r"[^\W\d]*+\d\w*+(?>(?:-[0-9a-f]{4,12}\b)*)"  # a word with a digit, and the rest of a UUID
+_ID = r"[^\W\d]*+\d\w*+(?:-[0-9a-f]{4,12}\b)*+"  # a word with a digit, and the rest of a UUID
 _HEX = r"[0-9a-fA-F]{8,}+(?!\w)"
 _DATE = r"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)(?!\w)"
 _VARIES = rf"(?<!\w)(?:{_ID}|{_HEX}|{_DATE})"
-_MASKED = re.compile(rf"[-+]?{_VARIES}(?>(?:\W*+{_VARIES})*)")
+_MASKED = re.compile(rf"[-+]?{_VARIES}(?:\W*+{_VARIES})*+")
 
 
 class Behaviour(NamedTuple):
@@ -250,10 +249,9 @@ def timed_pieces(
     first_ns: the time of the first record. Each later piece is timed from an anchor, the last
     record before it. So if the times of one piece are unknown (None), so are all later ones.
     """
-    remaining = iter(records)
     anchor: list[Mapping[str, Value]] = []
     anchor_ns = first_ns
-    while piece := list(islice(remaining, AT_ONCE)):
+    for piece in map(list, batched(records, AT_ONCE, strict=False)):
         times = None if anchor_ns is None else trace_times([*anchor, *piece], anchor_ns)
         if times is None:
             yield piece, None

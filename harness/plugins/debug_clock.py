@@ -20,8 +20,6 @@ from contextlib import contextmanager
 from traceback import walk_stack
 from types import FrameType
 
-from splitbrain.util.thread_frames import thread_frames
-
 # The interval between two checks for a debugger's prompt.
 LOOK_S = 0.02
 ALLOWANCE_NS = 500_000_000
@@ -95,7 +93,7 @@ class DebugClock:
 
     def _look(self) -> None:
         """Stop the clock if any thread is at a debugger's prompt, and otherwise let it run on."""
-        stacks = map(walk_stack, thread_frames().values())
+        stacks = map(walk_stack, sys._current_frames().values())  # noqa: SLF001
         is_at_prompt = any(_is_prompt(frame) for stack in stacks for frame, _ in stack)
         allowance_ns = ALLOWANCE_NS if "pydevd" in sys.modules else _UNLIMITED_NS
         with self._lock:

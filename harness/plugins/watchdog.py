@@ -37,7 +37,6 @@ from splitbrain.core.plugin import is_harness_module
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.heartbeat import HEARTBEAT
 from splitbrain.plugins.tracebacks import stack_location, user_frames
-from splitbrain.util.thread_frames import thread_frames
 
 TICK_S = 0.05
 LONGEST_TICK_S = 1.0
@@ -193,7 +192,7 @@ class _Call:
 
     def _stack(self) -> Sequence[FrameType]:
         """Return the frames within the call, the outermost first."""
-        frame = thread_frames().get(self._busy_thread)
+        frame = sys._current_frames().get(self._busy_thread)  # noqa: SLF001
         stack = []
         while frame is not None and frame is not self.frame:
             stack.append(frame)

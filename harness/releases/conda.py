@@ -60,7 +60,10 @@ class CondaPackage:
         rattler = _rattler()
         wanted = f"{self.program} =={version}"
         hosts = {"platforms": _platforms(), "virtual_packages": _virtual_packages()}
-        return _run_request(rattler.solve([_channel()], [wanted], **hosts))
+        records: Sequence[RepoDataRecord] = _run_request(
+            rattler.solve([_channel()], [wanted], **hosts)
+        )
+        return records
 
 
 def _channel() -> str:
@@ -76,12 +79,10 @@ def _channel() -> str:
 
 def _platforms() -> Sequence[Any]:
     rattler = _rattler()
-    # Before py-rattler 0.27, the class `Subdir` was called `Platform`.
-    platform_class = getattr(rattler, "Subdir", None) or rattler.Platform
     # conda names the platforms linux-64 and linux-aarch64.
     return [
-        platform_class(f"linux-{architecture().removeprefix('x86_')}"),
-        platform_class("noarch"),
+        rattler.Subdir(f"linux-{architecture().removeprefix('x86_')}"),
+        rattler.Subdir("noarch"),
     ]
 
 
@@ -90,7 +91,7 @@ def _virtual_packages() -> Sequence[Any]:
     rattler = _rattler()
     if is_native():
         return [*rattler.VirtualPackage.detect()]
-    build = getattr(rattler, "BuildString", str)("0")
+    build = rattler.BuildString("0")
     return [
         rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), build)
         for name, version in _DEBIAN_12.items()

@@ -13,7 +13,7 @@ from array import array
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple, overload
 
@@ -142,8 +142,7 @@ def write_trace(target: BinaryIO, node: str, parts: Iterable[Record | str]) -> N
     # The header lists the gaps, which are known only at the end. So the records wait in another
     # file.
     with tempfile.TemporaryFile(dir=Path(target.name).parent) as records_file:
-        rest = iter(parts)
-        while batch := list(islice(rest, _WRITTEN_AT_ONCE)):
+        for batch in batched(parts, _WRITTEN_AT_ONCE, strict=False):
             gaps += (part for part in batch if isinstance(part, str))
             records_file.write(_encode_lines([part for part in batch if not isinstance(part, str)]))
         target.write(msgspec.json.encode({"trace": node, "gaps": gaps}) + b"\n")

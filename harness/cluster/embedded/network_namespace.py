@@ -13,7 +13,6 @@ So there are three kinds of network, each of which is referred to by an open fil
 """
 
 import contextlib
-import ctypes
 import fcntl
 import os
 import socket
@@ -23,18 +22,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from splitbrain.cluster.agent.tool import errors_as, require_success
+from splitbrain.cluster.agent.tool import errors_as
 from splitbrain.core.errors import SetupError
 from splitbrain.util.linux import IS_LINUX
 
 # Root of a user namespace can leave the machine's network, but cannot return to it.
 STAYS = "_SPLITBRAIN_STAYS"
 """An environment variable with the id of a process that must stay in the machine's network."""
-_CLONE_NEWNET = 0x40000000
 _THREAD_NETWORK = "/proc/thread-self/ns/net"
 _SIOCSIFFLAGS = 0x8914
 _IFF_UP = 1
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +87,9 @@ def enter_program_network(*, for_good: bool = True) -> None:
     if not IS_LINUX or is_program_private() or os.environ.get(STAYS) == str(os.getpid()):
         return
     outside = _open_network(_THREAD_NETWORK)
-    if _libc.unshare(_CLONE_NEWNET) != 0:
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError:
         os.close(outside)
         return
     loopback_up()
@@ -235,7 +234,8 @@ class PrivateNetwork:
         with self._lock:
             if self._descriptor is None:
                 if not self._borrow_program_network():
-                    _check_system_call("unshare", _libc.unshare(_CLONE_NEWNET))
+                    with _explain_refusal("unshare"):
+                        os.unshare(os.CLONE_NEWNET)
                 self._descriptor = _open_network(_THREAD_NETWORK)
             else:
                 move_to(self._descriptor)
@@ -275,10 +275,10 @@ def moved_to(network: int) -> Iterator[None]:
 
 def move_to(descriptor: int) -> None:
     """Move the calling thread into a network. Raises: SetupError when the kernel refuses."""
-    _check_system_call("setns", _libc.setns(descriptor, _CLONE_NEWNET))
+    with _explain_refusal("setns"):
+        os.setns(descriptor, os.CLONE_NEWNET)
 
 
-def _check_system_call(what: str, result: int) -> None:
+def _explain_refusal(call: str) -> contextlib.AbstractContextManager[None]:
     advice = "run it as root, or see `splitbrain doctor`"
-    with errors_as(SetupError, f"cannot enter a private network: {what}", advice=advice):
-        require_success(result)
+    return errors_as(SetupError, f"cannot enter a private network: {call}", advice=advice)

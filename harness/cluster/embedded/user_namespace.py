@@ -10,7 +10,6 @@ users; for others, root is the only user.
 """
 
 import contextlib
-import ctypes
 import os
 import pwd
 import shutil
@@ -21,7 +20,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from splitbrain.cluster.agent.paths import read_text
-from splitbrain.cluster.agent.tool import errors_as, require_success, start_detached
+from splitbrain.cluster.agent.tool import errors_as, start_detached
 from splitbrain.cluster.embedded import cached_packages
 from splitbrain.cluster.embedded.network_namespace import enter_program_network, loopback_up
 from splitbrain.core.errors import SetupError
@@ -32,15 +31,11 @@ FORKED_AGAIN = "_SPLITBRAIN_FORKED_AGAIN"
 with `WANTS_ROOT`, its parent forks another in its place, which is much quicker."""
 WANTS_ROOT = 77
 
-_CLONE_NEWUSER = 0x10000000
-_CLONE_NEWNET = 0x40000000
-_CLONE_NEWNS = 0x00020000
 _SYSTEM_PATH = ("/usr/local/sbin", "/usr/sbin", "/sbin")  # often not on the path of ordinary users
 _EVERY_ID = 4294967295
 _MODULE = "splitbrain.cluster.embedded.user_namespace"
 _MAP_LIMIT_S = 10.0
 _ADVICE = "see `splitbrain doctor`"
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,13 +174,13 @@ def enter() -> None:
     gid = os.getegid()
     mapper = _start_mapper(uid, gid) if has_subordinate_ids() else None
     with errors_as(SetupError, "this user cannot create a user namespace", advice=_ADVICE):
-        require_success(_libc.unshare(_CLONE_NEWUSER))
+        os.unshare(os.CLONE_NEWUSER)
     if mapper is not None:
         mapper.communicate(b"\n")
     if mapper is None or mapper.returncode != 0:
         _map_only_root(uid, gid)
     with errors_as(SetupError, "this user cannot create a network namespace", advice=_ADVICE):
-        require_success(_libc.unshare(_CLONE_NEWNET | _CLONE_NEWNS))
+        os.unshare(os.CLONE_NEWNET | os.CLONE_NEWNS)
     loopback_up()
     # Mount the packages that were unpacked into this user's cache over /usr.
     cached_packages.show()

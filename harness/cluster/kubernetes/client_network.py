@@ -14,12 +14,11 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from splitbrain.cluster.agent import pods, tunnel
+from splitbrain.cluster.agent import tunnel
 from splitbrain.cluster.agent.network import probe
 from splitbrain.cluster.agent.tool import (
     RefusedError,
     errors_as,
-    require_success,
     run_tool,
     wait_until,
 )
@@ -64,7 +63,7 @@ class ClientNetwork:
             "or allow user namespaces: `splitbrain doctor` says how"
         )
         with _as_setup_error("clients cannot get a network of their own", advice=advice):
-            require_success(pods.libc.unshare(pods.NETWORK))
+            os.unshare(os.CLONE_NEWNET)
             unshare_mounts()
         loopback_up()
         self._network_id = _get_network_id()

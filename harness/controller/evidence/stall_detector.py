@@ -4,6 +4,7 @@ Each of these would otherwise look like an outage of the system, or like a hang.
 at short intervals, and compares the clock or the machine's load with what it saw before.
 """
 
+import sys
 import threading
 import time
 import traceback
@@ -18,7 +19,6 @@ from splitbrain.core.journal import Note
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.util.machine_load import Load, Sample, sample
-from splitbrain.util.thread_frames import thread_frames
 
 TICK_S = 0.25
 PAUSE_S = 2.0
@@ -107,7 +107,7 @@ class StallDetector:
         if self._is_reported or real_now_s - self._unchanged_since_s < self._limit_s:
             return None
 
-        frame = thread_frames().get(self._thread.ident or 0)
+        frame = sys._current_frames().get(self._thread.ident or 0)  # noqa: SLF001
         if frame is None or not self._is_in_world(frame):
             return None
 

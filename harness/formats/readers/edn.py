@@ -40,8 +40,7 @@ _REASON_SHOWN = 120
 # Matches, without consuming it, the delimiter that must follow a scalar.
 _END = r"(?=[\s,}\]]|$)"
 # The quantifiers `++` and `*+` are possessive: they never backtrack, which here would only cost
-# time. They are not applied to groups in these patterns, because Python before 3.11.5 then accepts
-# partial matches (gh-106052).
+# time.
 # The four alternatives: -12 or 12N (a big integer), :keyword, "text", and a constant.
 _SCALAR = rf'(?:-?\d++N?+{_END}|:[\w./?!*+<>=-]++{_END}|"[^"\\]*+"|(?:nil|true|false){_END})'
 # Scalars in brackets, perhaps tagged as a tuple. Commas count as white space.

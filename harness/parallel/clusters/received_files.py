@@ -26,8 +26,7 @@ def receive(archive: bytes, working_directory: str, folder: Path) -> None:
     """Unpack the archive of `sent_files` into an empty folder."""
     folder.mkdir(parents=True, exist_ok=True)  # the archive of a built-in system is empty
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        tar.extraction_filter = lambda member, _: member  # the sender runs code here anyway
-        tar.extractall(folder / "files")
+        tar.extractall(folder / "files", filter="fully_trusted")  # the sender runs code here anyway
         directories = [f"/{member.name}" for member in tar if member.isdir()]
         (folder / "whole").write_text(json.dumps(directories))
     (folder / "files" / working_directory.lstrip("/")).mkdir(parents=True, exist_ok=True)
