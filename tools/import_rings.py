@@ -36,11 +36,11 @@ class Rings(Contract):
     engine = fields.ListField(subfield=fields.StringField())
     plugins = fields.ListField(subfield=fields.StringField())
     applications = fields.ListField(subfield=fields.StringField())
-    ignore_imports = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
+    ignored_imports = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
 
     def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
         # This fails for an exception that is no longer needed.
-        remove_ignored_imports(graph, self.ignore_imports, AlertLevel.ERROR)
+        remove_ignored_imports(graph, self.ignored_imports, AlertLevel.ERROR)
         members = self.contract_options
         problems = [
             f"{ROOT}.{name} is listed under {ring}, but does not exist"

@@ -227,7 +227,8 @@ class _FinalState:
             self._max_by_key(changes, ended_ns[changes]), max(faults_ns, default=0)
         )
         due_ns = quiet_ns + round(recovery_bound_s(self._evidence.facts) * 1e9)
-        return answers[history.start_ns[answers] >= due_ns[self._key[answers]]]
+        late: Integers = answers[history.start_ns[answers] >= due_ns[self._key[answers]]]
+        return late
 
     def describe_loss(self, key: int) -> Description:
         write = self._history[int(self._filter_by_key(self._find_durable_writes(), key)[-1])]

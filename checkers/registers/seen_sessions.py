@@ -120,7 +120,8 @@ class SeenSessions:
         That is the position of the latest write of that session which the reader's own session had
         read before, or 0 if it had read none.
         """
-        return self._seen_counts[self._find_last_reader(reads, session)]
+        counts: Integers = self._seen_counts[self._find_last_reader(reads, session)]
+        return counts
 
     def find_link(self, read: int, known_by: int) -> Link:
         """Return the link that obliges `read` to reflect the entry `known_by`.

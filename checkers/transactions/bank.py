@@ -151,7 +151,7 @@ class _BalanceReads:
         # Parse each distinct result once. `dictionary` has them as JSON texts, and `items` has each
         # read's index into it, or a negative number for null. Null gets an extra last entry.
         coded = history.result.take(rows).codes()
-        code = np.where(coded.items < 0, len(coded.dictionary), coded.items)
+        code = np.where(coded.items < 0, len(coded.dictionary), coded.items).astype(np.int64)
         values = [*(from_canonical(_ESCAPE.sub('"', text)) for text in coded.dictionary), None]
         results = [_parse_balances(value) for value in values]
         is_opening_certain = opening is not None

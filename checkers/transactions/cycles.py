@@ -427,9 +427,9 @@ def _sort_topologically(edges: Edges, size: int) -> Sequence[int]:
     by_tail = np.argsort(edges.tail, kind="stable")
     heads = edges.head[by_tail].tolist()
     first_edge = lengths_to_offsets(np.bincount(edges.tail, minlength=size)).tolist()
-    in_degree = np.bincount(edges.head, minlength=size)
-    order = np.flatnonzero(in_degree == 0).tolist()
-    in_degree = in_degree.tolist()
+    counted = np.bincount(edges.head, minlength=size)
+    order = np.flatnonzero(counted == 0).tolist()
+    in_degree = counted.tolist()
     for node in order:  # the loop appends to this list (Kahn's algorithm)
         for head in heads[first_edge[node] : first_edge[node + 1]]:
             in_degree[head] -= 1

@@ -140,7 +140,8 @@ def is_write_proof(proof: int) -> bool:
 def _get_transactions(accesses: Accesses, entry: Integers) -> Integers:
     """Return the transaction of each append; `NONE` where the entry is negative."""
     # The extra item makes -1 a valid index even if there are no appends.
-    return np.where(entry >= 0, np.append(accesses.appends.txn, NONE)[entry], NONE)
+    txn: Integers = np.where(entry >= 0, np.append(accesses.appends.txn, NONE)[entry], NONE)
+    return txn
 
 
 def _add_unseen(

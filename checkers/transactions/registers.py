@@ -225,11 +225,11 @@ class Registers:
         lacks_source = (sources.entry < 0) & ~sources.is_initial & ~sources.is_ambiguous
         for read in np.flatnonzero(lacks_source & (sources.aborted_entry < 0))[:MAX_ANOMALIES]:
             text = "{0} read {value} in key {key}, which was never written"
-            yield self.build_anomaly("thin-air-read", text, read)
+            yield self.build_anomaly("thin-air-read", text, int(read))
         for read in np.flatnonzero(lacks_source & (sources.aborted_entry >= 0))[:MAX_ANOMALIES]:
             writer = self.accesses.aborted_appends.txn[sources.aborted_entry[read]]
             text = "{0} read {value} in key {key}, which {1} wrote, and {1} was aborted"
-            yield self.build_anomaly("G1a", text, read, writer)
+            yield self.build_anomaly("G1a", text, int(read), writer)
         for read in sources.self_contradicting_reads[:MAX_ANOMALIES]:
             text = "{0} read {value} in key {key}, after it had read or written another value there"
             yield self.build_anomaly("internal", text, read)
@@ -258,7 +258,8 @@ class Registers:
     def find_write_entries(self, txn: Integers, key: Integers) -> Integers:
         """Return the indexes in `Accesses.appends` of transactions' writes to keys, -1 for none."""
         at = index_in(self._write_codes, self._encode(txn, key))
-        return np.where(at >= 0, np.append(self._first_entry, -1)[at], -1)
+        entries: Integers = np.where(at >= 0, np.append(self._first_entry, -1)[at], -1)
+        return entries
 
     def list_written_keys(self, txns: Integers) -> tuple[Integers, Integers]:
         """Return pairs of one of these sorted transactions and a key that it wrote, sorted."""

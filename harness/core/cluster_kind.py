@@ -136,3 +136,10 @@ class ClusterKind:
 
     def matches(self, source: str) -> bool:
         return any(fnmatchcase(source, pattern) for pattern in self.patterns)
+
+
+def examine_by(
+    status: Callable[[], tuple[str, Sequence[tuple[str, str]]]],
+) -> Callable[[str], Sequence[Examined]]:
+    """Return `ClusterKind.examine` for a kind with one row. status: its result and lacks."""
+    return lambda name: [(name, *status())]

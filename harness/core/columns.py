@@ -91,7 +91,7 @@ class IntegerColumn(Column):
         return len(self.items)
 
     def __iter__(self) -> Iterator[int | None]:
-        items = self.items.tolist()
+        items: list[int] = self.items.tolist()
         if self.present.all():
             return iter(items)
         return (
@@ -162,7 +162,8 @@ class ObjectColumn(Column):
         return len(self.items)
 
     def __iter__(self) -> Iterator[Value]:
-        return iter(self.items.tolist())
+        values: list[Value] = self.items.tolist()
+        return iter(values)
 
     def value(self, row: int) -> Value:
         value: Value = self.items[row]

@@ -218,7 +218,7 @@ class Service:
         next_fault_ns = self.meter.find_next_fault_ns(stopped_ns + 1) or 0
         is_between = (self.started_ns > stopped_ns) & (self.ended_ns < next_fault_ns)
         is_between &= ~self.select_clients(self.stopped_nodes)
-        return is_between.sum() < LEAST_SAMPLE or not self.is_proper_reply[is_between].all()
+        return int(is_between.sum()) < LEAST_SAMPLE or not self.is_proper_reply[is_between].all()
 
     def _start_after_holds(self, period: QuietPeriod) -> QuietPeriod:
         """Let a period begin when its clients were released: only then could they reconnect.

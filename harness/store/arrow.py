@@ -271,7 +271,9 @@ class _Reader:
             if text not in outcome_texts:
                 row = np.flatnonzero(column.items == code)
                 if len(row):
-                    self._refuse(f"the outcome is {quoted(text)}: it is ok, fail or info", row[0])
+                    self._refuse(
+                        f"the outcome is {quoted(text)}: it is ok, fail or info", int(row[0])
+                    )
 
         # The dictionary may still hold texts that are not outcomes. No row uses them, as checked
         # above, so they can get any code.

@@ -225,5 +225,5 @@ def _compute_slack(
 ) -> Integers:
     """Return by key the allowed error of its sums."""
     slack = np.full(len(is_fractional), abs(Fraction(start)) * _SLACK, object)
-    np.add.at(slack, key, np.abs(amount) * _SLACK)
+    np.add.at(slack, key, np.abs(amount) * np.array(_SLACK, object))
     return np.where(is_fractional, slack, 0)

@@ -432,7 +432,8 @@ def _build_spans(
 
 def _look_up(values: Integers, indexes: Integers, default: int) -> Integers:
     """Return the values at these indexes, and `default` for the index -1."""
-    return np.append(values, default)[indexes]
+    found: Integers = np.append(values, default)[indexes]
+    return found
 
 
 def _stretch_times(record: Record) -> _RowTimes:

@@ -200,7 +200,8 @@ def _were_read_after_settling(sets: Contents, members: Integers, is_settled: Boo
         last_read_begin_by_key, sets.windows.key[settled_rows], sets.windows.begun[settled_rows]
     )
     member_key = sets.windows.key[sets.first_add_row[members]]
-    return last_read_begin_by_key[member_key] > sets.add_begun[members]
+    is_read_later: Booleans = last_read_begin_by_key[member_key] > sets.add_begun[members]
+    return is_read_later
 
 
 def _explain_unread_sets(history: History, evidence: Evidence) -> Sequence[str]:

@@ -159,7 +159,7 @@ def _invert(order: Integers) -> Integers:
 
 def _count_by_group(mask: Booleans, starts: Integers) -> Integers:
     """Return for each n the number of true items in `mask[starts[n] : starts[n + 1]]`."""
-    count_before = np.append(0, np.cumsum(mask))
+    count_before: Integers = np.append(0, np.cumsum(mask))
     return np.diff(count_before[starts])
 
 
@@ -255,14 +255,14 @@ class _Moments:
     def greatest_before(self, member: Integers, moment: Integers) -> Integers:
         """Return the greatest value before a moment, -1 for none."""
         at = np.searchsorted(self._moments, member * self._window_length + moment) - 1
-        best = np.append(np.maximum.accumulate(self._values), -1)[at]
+        best: Integers = np.append(np.maximum.accumulate(self._values), -1)[at]
         is_same_member = (at >= 0) & (np.append(self._member, -1)[at] == member)
         return np.where(is_same_member, best - member * self._window_length, -1)
 
     def least_after(self, member: Integers, moment: Integers) -> Integers:
         """Return the least value after a moment, the end of the window for none."""
         at = np.searchsorted(self._moments, member * self._window_length + moment, "right")
-        best = np.append(np.minimum.accumulate(self._values[::-1])[::-1], -1)[at]
+        best: Integers = np.append(np.minimum.accumulate(self._values[::-1])[::-1], -1)[at]
         is_same_member = np.append(self._member, -1)[at] == member
         return np.where(
             is_same_member, best - member * self._window_length, self._window_length - 1

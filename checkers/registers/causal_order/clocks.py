@@ -200,7 +200,7 @@ class _ClockBuilder:
         rows = self._rows
 
         # `flat` gives fast access to single components, and `views` caches a view of each row.
-        flat = memoryview(rows.reshape(-1))  # type: ignore[arg-type]
+        flat = memoryview(rows.reshape(-1))
         width = rows.shape[1]
         used = self._rows_used
         maximum = np.maximum

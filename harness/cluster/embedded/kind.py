@@ -1,6 +1,6 @@
 """Describes the cluster `embedded`."""
 
-from splitbrain.core.cluster_kind import ClusterKind, Lazy
+from splitbrain.core.cluster_kind import ClusterKind, Lazy, examine_by
 
 KIND = ClusterKind(
     create=Lazy("splitbrain.cluster.embedded.cluster:Embedded"),
@@ -18,6 +18,6 @@ KIND = ClusterKind(
     hunt_time_limit_s=12.0,
     hunt_rate_hz=1500.0,
     options_for=Lazy("splitbrain.cluster.embedded.disk:options_for"),
-    examine=lambda name: [(name, *Lazy("splitbrain.cluster.embedded.preflight:status")())],
+    examine=examine_by(Lazy("splitbrain.cluster.embedded.preflight:status")),
     cleanup=lambda _: Lazy("splitbrain.cluster.embedded.state:sweep")(),
 )

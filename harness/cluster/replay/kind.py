@@ -1,6 +1,6 @@
 """Describes the cluster `replay`."""
 
-from splitbrain.core.cluster_kind import ClusterKind, Lazy
+from splitbrain.core.cluster_kind import ClusterKind, Lazy, examine_by
 
 KIND = ClusterKind(
     create=Lazy("splitbrain.cluster.replay.cluster:Replay"),
@@ -13,7 +13,7 @@ KIND = ClusterKind(
     hunt_rate_hz=100.0,
     hunt_nemeses=("partition", "kill", "pause"),  # a short run has no time for all
     precheck=Lazy("splitbrain.cluster.replay.preflight:require_programs"),
-    examine=lambda name: [(name, *Lazy("splitbrain.cluster.replay.preflight:status")())],
+    examine=examine_by(Lazy("splitbrain.cluster.replay.preflight:status")),
     fix=Lazy("splitbrain.cluster.replay.preflight:fix"),
     cleanup=lambda _: Lazy("splitbrain.cluster.replay.image:remove_leftovers")(),
 )

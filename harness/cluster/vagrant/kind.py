@@ -6,7 +6,7 @@ Vagrantfile. `Lazy` delays the slow import of each implementation until it is ca
 
 from dataclasses import replace
 
-from splitbrain.core.cluster_kind import ClusterKind, Lazy
+from splitbrain.core.cluster_kind import ClusterKind, Lazy, examine_by
 
 PREFIX = "vagrant:"
 NODE_LIMIT = 9
@@ -19,7 +19,7 @@ KIND = ClusterKind(
     hunt_rate_hz=1500.0,
     has_lasting_hosts=True,
     is_virtual=True,
-    examine=lambda name: [(name, *Lazy("splitbrain.cluster.vagrant.cluster:status")())],
+    examine=examine_by(Lazy("splitbrain.cluster.vagrant.cluster:status")),
     fix=Lazy("splitbrain.cluster.vagrant.installation:set_up"),
 )
 

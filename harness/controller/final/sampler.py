@@ -79,7 +79,7 @@ class Sampler:
             & service.history.took_effect
             & (service.started_ns >= service.healed_ns)
         )
-        is_safe = recent.sum() >= LEAST_SAMPLE and not service.has_restarted_daemon
+        is_safe = int(recent.sum()) >= LEAST_SAMPLE and not service.has_restarted_daemon
         is_old_plan = legacy.reads_before_sample(self.experiment.plan)
         return self._is_load_due and is_safe and not is_old_plan
 

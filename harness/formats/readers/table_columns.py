@@ -119,7 +119,8 @@ class TableColumns:
     def map_words(self, name: str, convert: Callable[[Any], object]) -> NDArray[Any]:
         """Return `convert` of each cell of a column, calling it once for each distinct one."""
         words, codes = self.get_words(name)
-        return np.array([convert(word) for word in words]).take(codes)
+        converted: NDArray[Any] = np.array([convert(word) for word in words]).take(codes)
+        return converted
 
     def read_types(self, name: str, default: int) -> Types:
         """Return the types of events that a column names. default: for empty cells."""
