@@ -1,8 +1,6 @@
 """Reading inventories, and errors that name file and field."""
 
 import contextlib
-import os
-import pty
 import re
 import shlex
 import subprocess
@@ -11,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from pseudo_terminal import Terminal
 
 from splitbrain.catalog import cluster, node_count_of
 from splitbrain.cluster.inventory.attached import create_cluster
@@ -325,21 +324,13 @@ print([read_secret(None, "the password of a on n1", "sudo_password_env") for _ i
 """
 
 
-def test_password_prompt_appears_once_without_echo():
-    pid, terminal = pty.fork()
-    if pid == 0:
-        os.execv(sys.executable, [sys.executable, "-c", _ASK])
-    shown = b""
-    while b"n1: " not in shown:
-        shown += os.read(terminal, 1000)
-    os.write(terminal, b"open sesame\n")
-    with contextlib.suppress(OSError):  # reading a closed terminal is an error
-        while more := os.read(terminal, 1000):
-            shown += more
-    os.close(terminal)
-    assert os.waitpid(pid, 0)[1] == 0
-    text = shown.decode().replace("\r", "")
-    assert text == "the password of a on n1: \n['open sesame', 'open sesame']\n"
+def test_password_prompt_appears_once_without_echo(tmp_path, monkeypatch):
+    (tmp_path / "ask.py").write_text(_ASK)
+    monkeypatch.chdir(tmp_path)
+    with contextlib.closing(Terminal("ask")) as terminal:
+        assert terminal.until("n1: ") == "the password of a on "
+        terminal.type("open sesame\n")
+        assert terminal.finish() == (0, "\n['open sesame', 'open sesame']\n")
 
 
 def test_missing_terminal_for_password_is_an_error():
