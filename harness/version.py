@@ -1,3 +1,3 @@
 """The version of splitbrain. It rises with each release: runs record it."""
 
-__version__ = "0.11.0"
+__version__ = "0.12.0"

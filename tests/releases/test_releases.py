@@ -29,6 +29,8 @@ each with `--time-limit 5 --rate 50 --seed 1`:
 
     own-driver  on one embedded Redis, a file is put and a command run; 60 writes and reads are
                 recorded, with a pause among them; then the daemon gets SIGHUP
+
+0.11.0 is the last release for Python 3.11, and its runs were written with that.
 """
 
 import dataclasses
@@ -52,7 +54,7 @@ from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.name for path in HERE.iterdir() if (path / "runs").is_dir())
+RELEASES = sorted(path.name for path in HERE.iterdir() if (path / "programs").is_dir())
 EXIT_CODES = {
     "valid": 0,
     "store": 0,
