@@ -21,7 +21,13 @@ from splitbrain.cluster.embedded import preflight, user_namespace
 from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.programs import has_program
 
-pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts"]
+pytest_plugins = [
+    "headless_browser",
+    "installed_wheel",
+    "missing_driver",
+    "same_verdicts",
+    "single_thread",
+]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent

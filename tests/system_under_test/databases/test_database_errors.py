@@ -2,15 +2,13 @@
 
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pymysql
 import pytest
 from aio_pika import exceptions as amqp
-from cassandra import ConsistencyLevel, WriteType
-from cassandra.cluster import NoHostAvailable
-from cassandra.protocol import error_classes
 from confluent_kafka import KafkaError, KafkaException
 from hazelcast import errors as hazelcast_errors
 from kazoo.exceptions import EXCEPTIONS
@@ -23,8 +21,8 @@ from pymongo import errors as mongodb_errors
 from redis._parsers.base import BaseParser
 
 from splitbrain import Meaning
+from splitbrain.catalog.lookup import load_builtin
 from splitbrain.system_under_test.client.connected_client import ConnectedClient
-from splitbrain.system_under_test.databases.cassandra import client as cassandra
 from splitbrain.system_under_test.databases.etcd import client as etcd
 from splitbrain.system_under_test.databases.etcd.client import error_of
 from splitbrain.system_under_test.databases.galera import client as maria
@@ -91,7 +89,17 @@ def kafka_error(text: str) -> Exception:
     return KafkaException(KafkaError(int(text.split(maxsplit=1)[0])))
 
 
+def make_cassandra_client(**options) -> ConnectedClient:
+    """Import it late, so that only its cases are skipped where its driver is missing."""
+    kind = load_builtin("splitbrain.system_under_test.databases.cassandra.client:Registers")
+    return kind({}, **options)
+
+
 def cassandra_error(text: str) -> Exception:
+    from cassandra import ConsistencyLevel, WriteType
+    from cassandra.cluster import NoHostAvailable
+    from cassandra.protocol import error_classes
+
     if text.startswith("NoHostAvailable"):
         return NoHostAvailable(text, {})
     number, message = text.split(" ", 1)
@@ -110,7 +118,7 @@ def zookeeper_error(text: str) -> Exception:
     return EXCEPTIONS[int(text.split(maxsplit=1)[0])]()
 
 
-DATABASES: Mapping[str, tuple[ConnectedClient, Callable[[str], Exception]]] = {
+DATABASES: Mapping[str, tuple[ConnectedClient | partial, Callable[[str], Exception]]] = {
     "etcd": (etcd.Registers({}, serializable=False), etcd_error),
     "redis": (redis.Registers({}), BaseParser.parse_error),
     "nats": (nats.Registers({}, {}), nats_error),
@@ -120,9 +128,9 @@ DATABASES: Mapping[str, tuple[ConnectedClient, Callable[[str], Exception]]] = {
     "mysql": (mysql.DATA_TYPES[0]({}, {}), mariadb_error),
     "mongodb": (mongodb.Registers({}, {}), mongodb_error),
     "kafka": (kafka.Logs({}, {}), kafka_error),
-    "cassandra": (cassandra.Registers({}), cassandra_error),
+    "cassandra": (partial(make_cassandra_client), cassandra_error),
     "cassandra: Lightweight transactions": (
-        cassandra.Registers({}, lightweight_transactions=True),
+        partial(make_cassandra_client, lightweight_transactions=True),
         cassandra_error,
     ),
     "hazelcast": (hazelcast.Client(), hazelcast_error),
@@ -151,6 +159,8 @@ def rows() -> list[tuple[str, str, str]]:
 @pytest.mark.parametrize(("database", "error", "outcome"), rows())
 def test_clients_classify_errors_as_the_page_says(database, error, outcome):
     client, made = DATABASES[database]
+    if isinstance(client, partial):
+        client = client()
     assert client.meaning(made(error)) is Meaning(outcome)
 
 
