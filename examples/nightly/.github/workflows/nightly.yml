@@ -11,7 +11,7 @@ jobs:
   hunt:
     runs-on: ubuntu-latest
     container:
-      image: debian:12
+      image: python:3.14-bookworm
       options: --privileged --init # embedded hosts create namespaces
     timeout-minutes: 60
     steps:
@@ -20,7 +20,6 @@ jobs:
         env:
           SOURCE: ${{ vars.SPLITBRAIN_SOURCE }}
         run: |
-          apt-get update && apt-get install -y git python3-venv
           python3 -m venv /opt/venv
           /opt/venv/bin/pip install "splitbrain[databases,go] @ $SOURCE"
           /opt/venv/bin/splitbrain doctor --fix

@@ -11,6 +11,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
       - name: Install splitbrain
         env:
           SOURCE: ${{ vars.SPLITBRAIN_SOURCE }}
