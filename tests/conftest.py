@@ -9,6 +9,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
+import missing_driver
 import pytest
 from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
@@ -21,13 +22,7 @@ from splitbrain.cluster.embedded import preflight, user_namespace
 from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.programs import has_program
 
-pytest_plugins = [
-    "headless_browser",
-    "installed_wheel",
-    "missing_driver",
-    "same_verdicts",
-    "single_thread",
-]
+pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts", "single_thread"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent
@@ -114,6 +109,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if marked and (reason := obstacle()):
             for item in marked:
                 item.add_marker(pytest.mark.skip(reason=reason))
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call():
+    try:
+        return (yield)
+    except Exception as error:
+        if missing_driver.is_cause(error):
+            pytest.skip(missing_driver.REASON)
+        raise
 
 
 def pytest_collection_finish() -> None:

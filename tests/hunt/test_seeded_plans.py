@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 
+import missing_driver
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -24,7 +25,7 @@ BASE = Plan(
 STORE = replace(BASE, system="store", workload="quorum-register", options={"n": 3})
 PAIRS = [
     replace(BASE, system=system, workload=workload, options={})
-    for system in catalog.SYSTEMS
+    for system in missing_driver.SYSTEMS
     if is_simulated(system)
     for workload in supported_workloads(system, "sim")
 ]

@@ -7,7 +7,6 @@ anybody noticing, above all where the product's own probe decides it.
 import os
 import platform
 import re
-import sys
 from pathlib import Path
 
 import missing_driver
@@ -25,7 +24,7 @@ def allowed_reasons() -> list[str]:
     ]
     if platform.machine() != "x86_64":
         reasons += ["on x86-64 alone", "only x86_64 is traced"]
-    if sys.version_info >= (3, 15):
+    if missing_driver.IS_MISSING:
         reasons.append(re.escape(missing_driver.REASON))
     if not public_histories.ARE_EXPECTED:
         reasons.append(re.escape(public_histories.MISSING))

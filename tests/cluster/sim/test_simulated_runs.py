@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import missing_driver
 import pytest
 
 from splitbrain import catalog
@@ -64,7 +65,9 @@ def test_runs_depend_only_on_the_seed() -> None:
 
 
 SIMULATED = [
-    name for name in catalog.SYSTEMS if implements(catalog.system(name, {}, seed=1), Simulated)
+    name
+    for name in missing_driver.SYSTEMS
+    if implements(catalog.system(name, {}, seed=1), Simulated)
 ]
 
 

@@ -4,10 +4,15 @@ from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
+import missing_driver
 import pytest
 
 from splitbrain.core.errors import SetupError, UsageError
 from splitbrain.core.host import Topology
+
+if missing_driver.IS_MISSING:
+    pytest.skip(missing_driver.REASON, allow_module_level=True)
+
 from splitbrain.system_under_test.databases.cassandra.system import Cassandra
 
 ONE = Topology(addresses={"n1": "127.0.0.1"})

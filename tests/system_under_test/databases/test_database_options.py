@@ -1,10 +1,12 @@
 """Options of databases are checked when a system is created, before there are any hosts."""
 
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import pytest
 
 from splitbrain import catalog
+from splitbrain.catalog import plugins
 from splitbrain.core.errors import UsageError
 from splitbrain.system_under_test.databases.rabbitmq.system import RabbitMQ
 
@@ -35,6 +37,16 @@ def test_the_error_names_the_option_its_values_and_the_given_one(
 ) -> None:
     with pytest.raises(UsageError, match=f"^{system}: the option {message}$"):
         catalog.system(system, options, seed=1)
+
+
+@pytest.mark.parametrize(
+    ("python", "advice"),
+    [((3, 14), "pip install 'splitbrain[cassandra]'"), ((3, 15), "with Python 3.14")],
+)
+def test_a_missing_driver_of_cassandra_gets_advice_that_works(monkeypatch, python, advice) -> None:
+    monkeypatch.setattr(plugins, "sys", SimpleNamespace(version_info=python))
+    error = plugins.missing_extra("cassandra", ModuleNotFoundError(name="cassandra"))
+    assert str(error).endswith(advice)
 
 
 def test_patroni_has_no_options_of_standbys() -> None:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Literal, get_args, get_type_hints
 
+import missing_driver
 import pytest
 from one_node import require_packages
 from shared_cluster import SharedCluster
@@ -39,7 +40,7 @@ TRANSACTIONS = ("list-append", "bank")
 NODES = {"postgres": 2, "patroni": 3}
 """Fewer nodes start sooner, and are enough without faults."""
 
-DEPLOYED = [name for name in catalog.SYSTEMS if not name.endswith("-protocol")]
+DEPLOYED = [name for name in missing_driver.SYSTEMS if not name.endswith("-protocol")]
 
 
 @pytest.fixture(scope="module")
