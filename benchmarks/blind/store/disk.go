@@ -50,7 +50,7 @@ func (d *disk) snapshots() (paths []string) {
 	return paths
 }
 
-func (d *disk) loadSnapshot(initial pb.Snapshot) pb.Snapshot {
+func (d *disk) loadSnapshot(initial *pb.Snapshot) *pb.Snapshot {
 	paths := d.snapshots()
 	if len(paths) == 0 {
 		return initial
@@ -60,11 +60,11 @@ func (d *disk) loadSnapshot(initial pb.Snapshot) pb.Snapshot {
 	if err != nil {
 		log.Fatalf("cannot load %s: %v", newest, err)
 	}
-	return *m.Snapshot
+	return m.Snapshot
 }
 
 // records returns those of the log, and cuts off an incomplete last one.
-func (d *disk) records() (records []pb.Message) {
+func (d *disk) records() (records []*pb.Message) {
 	content := bytes.NewReader(checked(os.ReadFile(d.wal.Name())))
 	for {
 		offset := content.Size() - int64(content.Len())
@@ -85,12 +85,13 @@ func (d *disk) records() (records []pb.Message) {
 }
 
 // loadLog returns what follows a snapshot. After a crash the log may be older than the snapshot.
-func (d *disk) loadLog(after pb.SnapshotMetadata) (hard pb.HardState, entries []pb.Entry) {
+func (d *disk) loadLog(after *pb.SnapshotMetadata) (hard *pb.HardState, entries []*pb.Entry) {
+	hard = &pb.HardState{}
 	for _, m := range d.records() {
-		hard = pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+		hard = &pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 		for _, e := range m.Entries {
 			kept := len(entries)
-			for kept > 0 && entries[kept-1].Index >= e.Index {
+			for kept > 0 && entries[kept-1].GetIndex() >= e.GetIndex() {
 				kept--
 			}
 			if kept == len(entries) || !*replacedEntriesReturn {
@@ -98,28 +99,28 @@ func (d *disk) loadLog(after pb.SnapshotMetadata) (hard pb.HardState, entries []
 			}
 		}
 	}
-	conflicts := func(e pb.Entry) bool { return e.Index == after.Index && e.Term != after.Term }
+	conflicts := func(e *pb.Entry) bool { return e.GetIndex() == after.GetIndex() && e.GetTerm() != after.GetTerm() }
 	if slices.ContainsFunc(entries, conflicts) {
 		entries = nil
 	}
-	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return e.Index <= after.Index })
+	entries = slices.DeleteFunc(entries, func(e *pb.Entry) bool { return e.GetIndex() <= after.GetIndex() })
 	for i, e := range entries {
-		if expected := after.Index + 1 + uint64(i); e.Index != expected {
-			log.Fatalf("cannot load the log: expected entry %d, found %d", expected, e.Index)
+		if expected := after.GetIndex() + 1 + uint64(i); e.GetIndex() != expected {
+			log.Fatalf("cannot load the log: expected entry %d, found %d", expected, e.GetIndex())
 		}
 	}
-	if hard.Term < after.Term {
-		hard = pb.HardState{Term: after.Term}
+	if hard.GetTerm() < after.GetTerm() {
+		hard = &pb.HardState{Term: after.Term}
 	}
-	hard.Commit = max(hard.Commit, after.Index)
+	hard.Commit = new(max(hard.GetCommit(), after.GetIndex()))
 	return hard, entries
 }
 
-func logRecord(hard pb.HardState, entries []pb.Entry) pb.Message {
-	return pb.Message{Term: hard.Term, Vote: hard.Vote, Commit: hard.Commit, Entries: entries}
+func logRecord(hard *pb.HardState, entries []*pb.Entry) *pb.Message {
+	return &pb.Message{Term: hard.Term, Vote: hard.Vote, Commit: hard.Commit, Entries: entries}
 }
 
-func (d *disk) append(hard pb.HardState, entries []pb.Entry) error {
+func (d *disk) append(hard *pb.HardState, entries []*pb.Entry) error {
 	if err := writeRecord(d.wal, logRecord(hard, entries)); err != nil || *logSyncedByTimer {
 		return err
 	}
@@ -134,7 +135,7 @@ func (d *disk) tick() {
 }
 
 // compact replaces all that is stored by a snapshot and the entries after it.
-func (d *disk) compact(snapshot pb.Snapshot, hard pb.HardState, entries []pb.Entry) error {
+func (d *disk) compact(snapshot *pb.Snapshot, hard *pb.HardState, entries []*pb.Entry) error {
 	if *logCutBeforeSnapshot {
 		must(d.replaceLog(hard, entries))
 		return d.saveSnapshot(snapshot)
@@ -145,13 +146,13 @@ func (d *disk) compact(snapshot pb.Snapshot, hard pb.HardState, entries []pb.Ent
 	return d.replaceLog(hard, entries)
 }
 
-func (d *disk) saveSnapshot(snapshot pb.Snapshot) error {
-	number := snapshot.Metadata.Index
+func (d *disk) saveSnapshot(snapshot *pb.Snapshot) error {
+	number := snapshot.Metadata.GetIndex()
 	if *snapshotsNamedByTime {
 		number = uint64(time.Now().UnixMicro())
 	}
 	name := fmt.Sprintf("%020d.snap", number)
-	if err := d.replace(name, pb.Message{Snapshot: &snapshot}, !*snapshotNotSynced); err != nil {
+	if err := d.replace(name, &pb.Message{Snapshot: snapshot}, !*snapshotNotSynced); err != nil {
 		return err
 	}
 	paths := d.snapshots()
@@ -161,7 +162,7 @@ func (d *disk) saveSnapshot(snapshot pb.Snapshot) error {
 	return nil
 }
 
-func (d *disk) replaceLog(hard pb.HardState, entries []pb.Entry) error {
+func (d *disk) replaceLog(hard *pb.HardState, entries []*pb.Entry) error {
 	if err := d.replace("wal", logRecord(hard, entries), true); err != nil {
 		return err
 	}
@@ -169,7 +170,7 @@ func (d *disk) replaceLog(hard pb.HardState, entries []pb.Entry) error {
 }
 
 // replace writes a file of one record, whole or not at all.
-func (d *disk) replace(name string, m pb.Message, sync bool) error {
+func (d *disk) replace(name string, m *pb.Message, sync bool) error {
 	path := filepath.Join(d.dir, name)
 	file, err := os.Create(path + ".tmp")
 	if err != nil {

@@ -25,7 +25,7 @@ type node struct {
 
 	raft   *raft.RawNode
 	memory *raft.MemoryStorage
-	hard   pb.HardState
+	hard   *pb.HardState
 	disk   *disk
 	peers  *transport
 	state  state
@@ -41,11 +41,11 @@ func newNode(id uint64, peers []string, dir string) *node {
 		id: id, memory: raft.NewMemoryStorage(), disk: openDisk(dir), session: rand.Uint64(),
 		requests: make(chan *request, queueLength), pending: map[uint64]*request{},
 	}
-	initial := pb.SnapshotMetadata{Index: 1, Term: 1}
+	initial := &pb.SnapshotMetadata{Index: new(uint64(1)), Term: new(uint64(1)), ConfState: &pb.ConfState{}}
 	for i := range peers {
 		initial.ConfState.Voters = append(initial.ConfState.Voters, uint64(i+1))
 	}
-	snapshot := n.disk.loadSnapshot(pb.Snapshot{Data: []byte("{}"), Metadata: initial})
+	snapshot := n.disk.loadSnapshot(&pb.Snapshot{Data: []byte("{}"), Metadata: initial})
 	hard, entries := n.disk.loadLog(snapshot.Metadata)
 	// Entries that the snapshot has overruled must not stay in front of new ones.
 	if len(entries) == 0 {
@@ -108,8 +108,8 @@ func (n *node) handle(ready raft.Ready) {
 	n.answerReads(ready.ReadStates)
 	n.raft.Advance(ready)
 	for _, m := range ready.Messages {
-		if m.Type == pb.MsgSnap { // if it is lost, the follower rejects the next entries
-			n.raft.ReportSnapshot(m.To, raft.SnapshotFinish)
+		if m.GetType() == pb.MsgSnap { // if it is lost, the follower rejects the next entries
+			n.raft.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
 		}
 	}
 	if n.applied >= n.snapshotted+snapshotEntries {
@@ -134,10 +134,10 @@ func (n *node) persist(ready raft.Ready) {
 	must(n.memory.Append(ready.Entries))
 }
 
-func (n *node) restore(snapshot pb.Snapshot) {
+func (n *node) restore(snapshot *pb.Snapshot) {
 	must(n.memory.ApplySnapshot(snapshot))
 	n.state.restore(snapshot.Data)
-	n.applied, n.appliedTerm = snapshot.Metadata.Index, snapshot.Metadata.Term
+	n.applied, n.appliedTerm = snapshot.Metadata.GetIndex(), snapshot.Metadata.GetTerm()
 	n.snapshotted = n.applied
 }
 

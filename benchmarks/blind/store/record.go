@@ -7,6 +7,7 @@ import (
 	"io"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // Files and connections hold records: a length, a checksum, and a message of Raft.
@@ -17,8 +18,8 @@ const (
 
 var errRecord = errors.New("invalid record")
 
-func writeRecord(w io.Writer, m pb.Message) error {
-	body := checked(m.Marshal())
+func writeRecord(w io.Writer, m *pb.Message) error {
+	body := checked(proto.Marshal(m))
 	header := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
 	header = binary.BigEndian.AppendUint32(header, crc32.ChecksumIEEE(body))
 	if _, err := w.Write(header); err != nil {
@@ -28,7 +29,7 @@ func writeRecord(w io.Writer, m pb.Message) error {
 	return err
 }
 
-func readRecord(r io.Reader) (m pb.Message, err error) {
+func readRecord(r io.Reader) (m *pb.Message, err error) {
 	header := make([]byte, headerBytes)
 	if _, err = io.ReadFull(r, header); err != nil {
 		return m, err
@@ -42,6 +43,6 @@ func readRecord(r io.Reader) (m pb.Message, err error) {
 	if err != nil || crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(header[4:]) {
 		return m, errRecord
 	}
-	err = m.Unmarshal(body)
-	return m, err
+	m = &pb.Message{}
+	return m, proto.Unmarshal(body, m)
 }

@@ -72,7 +72,7 @@ func (n *node) submit() {
 	}
 }
 
-func (n *node) justElected() bool { return n.leader == n.id && n.appliedTerm < n.hard.Term }
+func (n *node) justElected() bool { return n.leader == n.id && n.appliedTerm < n.hard.GetTerm() }
 
 func (n *node) readsLocally() bool {
 	return *leaderReadsLocally && n.leader == n.id && !n.justElected() ||
@@ -97,7 +97,7 @@ func (n *node) answerReads(confirmed []raft.ReadState) {
 }
 
 // decode returns the command of an entry, and the request that waits for it on this node, if any.
-func (n *node) decode(e pb.Entry) (c command, r *request) {
+func (n *node) decode(e *pb.Entry) (c command, r *request) {
 	if len(e.Data) > 0 {
 		must(json.Unmarshal(e.Data, &c))
 	}
@@ -107,22 +107,22 @@ func (n *node) decode(e pb.Entry) (c command, r *request) {
 	return c, r
 }
 
-func (n *node) appended(entries []pb.Entry) {
+func (n *node) appended(entries []*pb.Entry) {
 	if *replyByIndex && n.leader == n.id {
 		for _, e := range entries {
 			if _, r := n.decode(e); r != nil {
-				r.index = e.Index
+				r.index = e.GetIndex()
 			}
 		}
 	}
 }
 
-func (n *node) apply(e pb.Entry) {
+func (n *node) apply(e *pb.Entry) {
 	c, waiting := n.decode(e)
 	result := strconv.FormatBool(len(e.Data) == 0 || n.state.apply(c))
-	n.applied, n.appliedTerm = e.Index, e.Term
+	n.applied, n.appliedTerm = e.GetIndex(), e.GetTerm()
 	for _, r := range n.pending {
-		if r == waiting || *replyByIndex && !r.reads() && r.index == e.Index {
+		if r == waiting || *replyByIndex && !r.reads() && r.index == e.GetIndex() {
 			n.answer(r, http.StatusOK, result)
 		}
 	}

@@ -17,15 +17,15 @@ const (
 
 // A transport has one connection to each peer. It may lose messages, but repeats none.
 type transport struct {
-	received chan pb.Message
-	queues   map[uint64]chan pb.Message
+	received chan *pb.Message
+	queues   map[uint64]chan *pb.Message
 }
 
 func newTransport(id uint64, peers []string) *transport {
-	t := &transport{make(chan pb.Message, queueLength), map[uint64]chan pb.Message{}}
+	t := &transport{make(chan *pb.Message, queueLength), map[uint64]chan *pb.Message{}}
 	for i, address := range peers {
 		if peer := uint64(i + 1); peer != id {
-			t.queues[peer] = make(chan pb.Message, queueLength)
+			t.queues[peer] = make(chan *pb.Message, queueLength)
 			go deliver(address, t.queues[peer])
 		}
 	}
@@ -50,16 +50,16 @@ func (t *transport) receive(connection net.Conn) {
 	}
 }
 
-func (t *transport) send(messages []pb.Message) {
+func (t *transport) send(messages []*pb.Message) {
 	for _, m := range messages {
 		select {
-		case t.queues[m.To] <- m:
+		case t.queues[m.GetTo()] <- m:
 		default:
 		}
 	}
 }
 
-func deliver(address string, queue chan pb.Message) {
+func deliver(address string, queue chan *pb.Message) {
 	dialer := net.Dialer{Timeout: peerTimeout / 2, Control: limitRetransmissions}
 	for {
 		if connection, err := dialer.Dial("tcp", address); err == nil {
@@ -72,7 +72,7 @@ func deliver(address string, queue chan pb.Message) {
 	}
 }
 
-func stream(connection net.Conn, queue chan pb.Message) {
+func stream(connection net.Conn, queue chan *pb.Message) {
 	defer connection.Close()
 	writer := bufio.NewWriter(connection)
 	for m := range queue {
