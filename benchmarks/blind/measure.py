@@ -11,8 +11,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from statistics import median
 
+from splitbrain.core.errors import SetupError
 from splitbrain.core.journal import FaultEvent, FaultState, RecordStream
-from splitbrain.releases.build_tool import go_folders
+from splitbrain.releases.go_toolchain import find_go
 
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parent))
@@ -147,13 +148,14 @@ def _build(source: str) -> None:
 
 
 def _build_go(source: str, program: str) -> None:
-    go = shutil.which("go", path=os.pathsep.join(go_folders()))
-    if go is None:
-        sys.exit("the store needs Go: run `make install`")
+    try:
+        go = find_go()
+    except SetupError as error:
+        sys.exit(f"the store was not built: {error}")
     command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", BUILD / program]
     static = os.environ | {"CGO_ENABLED": "0"}
     if subprocess.run(command, cwd=HERE / source, env=static, check=False).returncode:
-        sys.exit("the store was not built: it needs Go 1.23 or later, and its modules")
+        sys.exit("the store was not built: Go could not fetch its modules, or compile it")
 
 
 def _options(name: str, seed: int) -> list[str]:

@@ -1,7 +1,6 @@
 """Build the server for a release of a library, and print its directory for `--home`."""
 
 import argparse
-import os
 import shutil
 import sys
 from collections.abc import Mapping
@@ -10,7 +9,8 @@ from pathlib import Path
 from released_bugs import Library, read_table
 
 from splitbrain.core.errors import SetupError
-from splitbrain.releases.build_tool import go_folders, run_tool
+from splitbrain.releases.build_tool import run_tool
+from splitbrain.releases.go_toolchain import ADVICE, OLDEST, find_go
 
 HERE = Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build/libraries"
@@ -49,11 +49,11 @@ def _build_go(home: Path, adapter: Path, versions: Mapping[str, str]) -> None:
     shutil.copy2(HERE / "frames/frame.go", source)
     shutil.copy2(adapter, source / "adapter.go")
     required = "".join(f"require {module} v{version}\n" for module, version in versions.items())
-    (source / "go.mod").write_text(f"module example.com/server\ngo 1.23\n{required}")
+    (source / "go.mod").write_text(f"module example.com/server\ngo {OLDEST}\n{required}")
     run_tool(
-        ["go", "build", "-mod=mod", "-buildvcs=false", "-o", "../bin/server"],
-        missing="run `make install`",
-        environment={"CGO_ENABLED": "0", "PATH": os.pathsep.join(go_folders())},
+        [str(find_go()), "build", "-mod=mod", "-buildvcs=false", "-o", "../bin/server"],
+        missing=ADVICE,
+        environment={"CGO_ENABLED": "0"},
         folder=source,
     )
 

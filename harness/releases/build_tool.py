@@ -3,7 +3,6 @@
 import os
 import re
 import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -12,14 +11,6 @@ from splitbrain.core.errors import SetupError
 LIMIT_S = 1800.0
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _PROGRESS = re.compile(r"go: (downloading|finding|extracting|added|upgraded|found) ")
-
-
-def go_folders() -> Sequence[str]:
-    """Return the folders in which to look for Go.
-
-    Python's own comes first: `splitbrain[go]` installs a Go there, in case the system's is too old.
-    """
-    return (str(Path(sys.executable).parent), *os.get_exec_path())
 
 
 def run_tool(
@@ -35,7 +26,8 @@ def run_tool(
     any project.
     Raises: SetupError with the tool's reason if it fails.
     """
-    name = " ".join(argv[:2] if argv[0] == "go" else argv[:1])
+    program = Path(argv[0]).name
+    name = f"go {argv[1]}" if program == "go" else program
     try:
         done = subprocess.run(
             argv,

@@ -13,12 +13,12 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import INVALID, VALID
+from splitbrain.releases.go_toolchain import find_go
 from splitbrain.verdicts.check import show_path
 
 LISTING = re.compile(r"^```(?:python|go|js)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^splitbrain (new system kv|run .*|hunt .*)$", re.MULTILINE)
 SHORT = ["--time-limit", "14", "--interval", "4"]
-BUILD = {"go": ["go", "build", "-o", "client", "client.go"], "node": ["chmod", "+x", "client.js"]}
 CLIENTS = {"go": "./client", "node": "./client.js"}
 
 
@@ -104,10 +104,13 @@ def test_a_server_of_ones_own_is_hunted_as_printed(repository: Path, folder: Pat
 def test_a_client_in_another_language_works_as_printed(
     repository: Path, folder: Path, language: str
 ) -> None:
-    if shutil.which(language) is None and "SPLITBRAIN_CI" not in os.environ:
-        pytest.skip(f"needs {language}, which is not on the path")
     shutil.copytree(repository / "examples/snippets", folder, dirs_exist_ok=True)
-    subprocess.run(BUILD[language], check=True)
+    if language == "go":
+        subprocess.run([find_go(), "build", "-o", "client", "client.go"], check=True)
+    elif shutil.which(language) is None and "SPLITBRAIN_CI" not in os.environ:
+        pytest.skip(f"needs {language}, which is not on the path")
+    else:
+        (folder / "client.js").chmod(0o755)
     assert run_command(["new", "system", "kv"]) == VALID
     (folder / "mine.py").write_text(
         textwrap.dedent(f"""

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from splitbrain.core.places import OWN_PACKAGE, Function, Program
-from splitbrain.releases.build_tool import go_folders
+from splitbrain.releases.go_toolchain import find_go
 from splitbrain.symbols import dwarf
 from splitbrain.symbols.dependencies import LIMIT_BYTES, Package, choose
 from splitbrain.symbols.program import read_program
@@ -61,8 +61,7 @@ def test_go_has_places_in_a_store_and_a_cache_but_not_behind_a_logger(tmp_path):
     calls = "; ".join(f"f{n}()" for n in range(12))
     write(tmp_path / "go.mod", required)
     write(tmp_path / "main.go", f"package main\n{imports}{steps}func main() {{ {calls} }}\n")
-    go = shutil.which("go", path=os.pathsep.join(go_folders()))
-    command = [go, "build", "-buildvcs=false", "-ldflags=-s"]
+    command = [find_go(), "build", "-buildvcs=false", "-ldflags=-s"]
     subprocess.run(command, cwd=tmp_path, env=os.environ | {"CGO_ENABLED": "0"}, check=True)
     paths = [f"example.org/{name}" for name in modules]
     assert packages(tmp_path / "db") == ({OWN_PACKAGE, *paths[:2]}, {*paths[2:]})

@@ -11,7 +11,7 @@ from compiled_programs import compiled, line_of, split_off_debug
 from elftools.elf.elffile import ELFFile
 
 from splitbrain.core.places import Function, Program, describe_place
-from splitbrain.releases.build_tool import go_folders
+from splitbrain.releases.go_toolchain import find_go
 from splitbrain.symbols.image import Image
 from splitbrain.symbols.line_program import sequences
 from splitbrain.symbols.native_functions import plain_name
@@ -187,7 +187,7 @@ def test_separate_debug_information_is_used_only_if_it_is_of_this_build(tmp_path
 @pytest.mark.thorough
 @pytest.mark.parametrize("mode", ["exe", pytest.param("pie", marks=pytest.mark.slow)])
 def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repository, mode):
-    go, whole = shutil.which("go", path=os.pathsep.join(go_folders())), tmp_path / "whole"
+    go, whole = find_go(), tmp_path / "whole"
     command = [go, "build", "-buildvcs=false", f"-buildmode={mode}", "-o", whole]
     command.append("-ldflags=-compressdwarf=false")
     environment = os.environ | {"CGO_ENABLED": "0"}
@@ -233,8 +233,7 @@ def test_a_go_program_that_only_starts_a_module_has_its_lines(tmp_path, function
     (tmp_path / "main.go").write_text(
         f'package main\nimport "{module}"\n{steps}func main() {{ {calls} }}\n'
     )
-    go = shutil.which("go", path=os.pathsep.join(go_folders()))
-    command = [go, "build", "-buildvcs=false", "-ldflags=-s", "-o", "program"]
+    command = [find_go(), "build", "-buildvcs=false", "-ldflags=-s", "-o", "program"]
     subprocess.run(command, cwd=tmp_path, env=os.environ | {"CGO_ENABLED": "0"}, check=True)
     files = {Path(it.file).name for it in read(tmp_path / "program").functions}
     assert files == ({"main.go", "server.go"} if is_wrapper else {"main.go"})

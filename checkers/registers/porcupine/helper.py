@@ -10,15 +10,14 @@ import hashlib
 import importlib.resources
 import logging
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from splitbrain.core.errors import CheckerError
-from splitbrain.releases.build_tool import go_folders
+from splitbrain.core.errors import CheckerError, SetupError
+from splitbrain.releases.go_toolchain import find_go
 
 VARIABLE = "SPLITBRAIN_PORCUPINE"
 """Environment variable with the path of a helper that is already compiled."""
@@ -28,7 +27,6 @@ ADVICE = 'run `splitbrain doctor --fix`, or `pip install "splitbrain[go]"`'
 _SUFFIXES = (".go", ".mod", ".sum")
 _BUILD = ("build", "-trimpath", "-buildvcs=false", "-o")
 _BUILD_TIMEOUT_S = 300.0
-_PROBE_TIMEOUT_S = 30.0
 
 _failed_builds: dict[Path, str] = {}
 """The error of each failed build, by the path of the program. A failed build is not retried in this
@@ -51,7 +49,7 @@ def ensure_helper() -> Path:
 
 
 def helper_status() -> str | None:
-    """Return None if the helper is ready or a working Go can compile it; else how to fix it."""
+    """Return None if the helper is ready or a recent Go can compile it; else how to fix it."""
     try:
         override = os.environ.get(VARIABLE)
         if override:
@@ -95,17 +93,10 @@ def _cache() -> Path:
 
 
 def _find_go() -> Path:
-    """Return the first Go that works."""
-    reason = "no `go` was found"
-    for folder in go_folders():
-        candidate = shutil.which("go", path=folder)
-        if not candidate:
-            continue
-        problem = _run([candidate, "version"], Path.cwd(), _PROBE_TIMEOUT_S)
-        if problem is None:
-            return Path(candidate)
-        reason = f"{candidate} does not work ({problem})"
-    raise CheckerError(f"the Porcupine helper is not compiled, and {reason}", advice=ADVICE)
+    try:
+        return find_go()
+    except SetupError as error:
+        raise CheckerError(f"the Porcupine helper is not compiled, and {error}") from error
 
 
 def _compile(sources: Mapping[str, bytes], program: Path) -> None:

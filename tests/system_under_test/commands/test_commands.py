@@ -26,6 +26,7 @@ from splitbrain.core.operation import Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
+from splitbrain.releases.go_toolchain import find_go
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.system_under_test.commands.assertions import DaemonOutput
 from splitbrain.util.polling import tries
@@ -240,9 +241,8 @@ def test_assertions_of_the_python_sdk():
 @pytest.mark.thorough
 def test_assertions_of_the_go_sdk():
     """Without cgo it reports a failure of its own, which is no defect of the program."""
-    go = shutil.which("go", path=f"{os.environ['PATH']}:{Path(sys.executable).parent}")
     directory, source = write(), Path(__file__).with_name("testdata")
-    build = (go, "build", "-buildvcs=false", "-o", f"{directory}/anytime_a")
+    build = (find_go(), "build", "-buildvcs=false", "-o", f"{directory}/anytime_a")
     subprocess.run(build, cwd=source, env={**os.environ, "CGO_ENABLED": "0"}, check=True)
     with opened(directory) as (_, _, client, seen):
         assert client.invoke("anytime", None, "anytime_a", 60).value["status"] == 0

@@ -11,6 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from fake_go import fake_go
 
 from splitbrain.cluster.copied_files import copy_to_hosts
 from splitbrain.core.errors import SetupError, UsageError
@@ -77,7 +78,6 @@ def test_the_mirror_of_condarc_is_used(mirror: str, tmp_path: Path):
 
 
 @pytest.mark.slow  # Go compiles its library for ARM
-@pytest.mark.skipif(shutil.which("go") is None, reason="needs Go")
 def test_go_builds_for_the_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     folder, module = tmp_path / "proxy/example.test/mydb/@v", "module example.test/mydb\n"
     folder.mkdir(parents=True)
@@ -143,8 +143,7 @@ def test_a_failed_tool_reports_its_reason(stdout: str, stderr: str, reason: str)
 
 
 def test_the_go_beside_python_is_used_although_it_is_not_on_the_path(tmp_path, monkeypatch):
-    (tmp_path / "go").write_text("#!/bin/sh\necho example.test/mydb v7.7.7\n")
-    (tmp_path / "go").chmod(0o755)
+    fake_go(tmp_path, "go1.27.0", "echo example.test/mydb v7.7.7")
     monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
     monkeypatch.setenv("GOPROXY", "off")
     assert GoModule("mydb", "example.test/mydb").versions() == ["7.7.7"]
