@@ -53,7 +53,11 @@ def _reason(stdout: str, stderr: str) -> str:
     """Return why a tool failed. Maven marks that on standard output; Go ends its log with it."""
     output, log = (_lines(text) for text in (stdout, stderr))
     marked = [line.removeprefix("[ERROR] ") for line in output if line.startswith("[ERROR] ")]
-    return marked[0] if marked else " ".join((log or output)[-3:])
+    if not marked:
+        return " ".join((log or output)[-3:])
+    # The cause may take several lines, and ends where Maven refers to its help.
+    cause, has_help, _ = " ".join(marked).partition("-> [Help")
+    return " ".join(cause.split()) if has_help else marked[0]
 
 
 def _lines(text: str) -> Sequence[str]:

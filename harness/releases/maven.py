@@ -14,8 +14,8 @@ from splitbrain.releases.build_tool import run_tool
 _VERSION = re.compile(r"<version>([^<]+)</version>")
 _OPTIONS = ("--batch-mode", "--quiet", "--strict-checksums", "--update-snapshots")
 """By default Maven accepts damaged files, and for a day repeats old lists and failures."""
-_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin"
-"""With the short name `dependency`, Maven reports any failed download as an unknown name."""
+_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
+"""Without the full name and version, Maven reports any failed download as an unknown plug-in."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -130,6 +130,8 @@ def test_maven_says_why_it_cannot_reach_its_repository(tmp_path, monkeypatch):
     ("stdout", "stderr", "reason"),
     [
         ("[ERROR] No such artifact\n[ERROR] Re-run Maven\n", "\x1b[0m\x1b[0m", "No such artifact"),
+        ("[ERROR] No jar -> [Help 1]\n[ERROR] \n[ERROR] Re-run Maven\n", "", "No jar"),
+        ("[ERROR] No jar:\n[ERROR] \trefused\n[ERROR] -> [Help 1]\n", "", "No jar: refused"),
         ("", "go: downloading github.com/pkg/errors v0.9.1\ngo: too old\n", "go: too old"),
         ("JAVA_HOME is not defined\n", "", "JAVA_HOME is not defined"),
         ("", "", "it ended with status 1"),
