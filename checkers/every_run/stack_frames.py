@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import groupby
 
+from splitbrain.symbols.rust_names import demangle_v0
+
 _PYTHON = re.compile(r'[\s|]+File "(?P<file>[^"]*)", line \d+,? in (?P<name>\S+)')
 """Matches `File "kv.py", line 7, in commit`."""
 _JAVA = re.compile(r"\s*at (?:[\w.@-]*/){0,2}(?P<name>[\w$.<>/]+) ?\((?P<file>[^)]*)\)")
@@ -35,12 +37,14 @@ _LOGGED_STACK = "splitbrain: stack at the crash: "
 """Begins the line with the stack that `harness/cluster/crash_stack.c` logs at a crash, for programs
 that print no stack trace themselves."""
 _RUST_SYMBOL = re.compile(r"^_R\w*?Cs[^_]*_")
-"""The start of a newer Rust symbol. With `_ZN` in its place, it demangles like one of C++."""
+"""The start of a newer Rust symbol. With `_ZN` in its place, one that the log has cut short still
+demangles in part, like one of C++."""
 _LOGGED_FRAME = re.compile(r"(?P<file>[^(]+)\((?P<name>[^)]*)\+(?P<offset>0x[0-9a-f]+)\)")
 """Matches `server(commit+0x1a)` in the line that begins with `_LOGGED_STACK`."""
 
 _NATIVE_RUNTIME = re.compile(
     r"[<&]*(?:std|core|alloc|backtrace|tokio|futures\w*|google|absl)::|<\w as core::|__|rust_"
+    r"|<(?:\[|fn\().* as (?:std|core|alloc)::|<\[.*\]>::"  # Rust's slices and function pointers
     r"|(?:_start|abort|raise|gsignal|pthread_kill|start_thread|clone3?|\?\?|<unknown>|<signal.*|)$"
 )
 """Matches the functions of the runtimes and common libraries of C, C++ and Rust, or no name."""
@@ -146,8 +150,9 @@ def parse_logged_stack(line: str) -> tuple[str, ...]:
     for text in line.partition(_LOGGED_STACK)[2].split(" < "):
         if frame := _LOGGED_FRAME.match(text):
             # Compilers name their copies of a function as in commit.part.0 or commit.cold.
-            symbol = _RUST_SYMBOL.sub("_ZN", frame["name"].partition(".")[0])
-            name = _BUILD_DETAIL.sub("", _demangle(symbol))
+            symbol = frame["name"].partition(".")[0]
+            name = demangle_v0(symbol) or _demangle(_RUST_SYMBOL.sub("_ZN", symbol))
+            name = _BUILD_DETAIL.sub("", name)
             is_runtime = _RUNTIME_FILE.search(frame["file"]) or (
                 name and _NATIVE_RUNTIME.match(name)
             )

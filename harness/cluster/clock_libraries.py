@@ -34,7 +34,10 @@ _SOURCES = (
     "emulator_clock.c",
     "crash_stack.c",
 )
-_LIBRARY_FLAGS = ("-O2", "-shared", "-fPIC", "-fvisibility=hidden", "-Wl,-z,defs")
+C_STANDARD = "-std=gnu2x"
+"""C23, by the name that compilers before GCC 14 know too. Users compile these libraries with their
+distribution's compiler, so the sources use only as much of C23 as GCC 11 has."""
+_LIBRARY_FLAGS = (C_STANDARD, "-O2", "-shared", "-fPIC", "-fvisibility=hidden", "-Wl,-z,defs")
 _VERSION_SCRIPT = "clock_preload.map"
 _FREESTANDING_FLAGS = ("-ffreestanding", "-fno-stack-protector", "-mgeneral-regs-only", "-nostdlib")
 """For code that is mapped into running programs, where it can rely on no libc."""

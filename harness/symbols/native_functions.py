@@ -29,6 +29,8 @@ from splitbrain.core.places import OWN_PACKAGE, Function, Program
 from splitbrain.symbols.dependencies import Package, choose, packages_in
 from splitbrain.symbols.dwarf import NO_LINES, Dwarf, Row, Unit, inlined_functions
 from splitbrain.symbols.image import Image, NoLinesError, Symbol
+from splitbrain.symbols.rust_names import demangle_v0
+from splitbrain.symbols.source_files import STANDARD_CRATES
 
 # Functions of well-known C and C++ libraries, of the C runtime, and of memory allocators.
 _FOREIGN_NAME = re.compile(
@@ -40,10 +42,6 @@ _LIBRARY_NAME = re.compile(r"<?(?:std|core|alloc)::")
 _RUST_MAIN = re.compile(r"([^\W_]+)\w*::main")
 # Captures "foo" in "foo::run" and in "<&mut foo::Log as Write>::flush".
 _CRATE = re.compile(r"(?:<|&|mut |dyn )*(\w+)::")
-_STANDARD_CRATES = re.compile(
-    r"std(?:_detect)?|core|alloc|panic_\w+|_*rustc\w*|compiler_builtins|hashbrown|gimli|addr2line"
-    r"|object|memchr|miniz_oxide|adler2?"
-)
 _ATOMIC_FILE = re.compile(r"/(?:atomic\.rs|atomic_base\.h)$")
 _RUST_HASH = re.compile(r"::h[0-9a-f]{16}.*")
 _RUST_ESCAPES = {"LT": "<", "GT": ">", "RF": "&", "BP": "*", "LP": "(", "RP": ")", "C": ","}
@@ -95,8 +93,8 @@ def _guess_project_symbols(symbols: Sequence[Symbol]) -> Sequence[Symbol]:
 def plain_name(symbol: str) -> str:
     """Return the name of a function as its source has it, without types and compiler's suffixes."""
     # A name in C is not mangled, but may have a suffix such as ".isra.0".
-    if not symbol.startswith(("_Z", "_R")):
-        return symbol.partition(".")[0]
+    if not symbol.startswith("_Z"):
+        return demangle_v0(symbol) or symbol.partition(".")[0]
     try:
         name = pycxxfilt.demangle(symbol) or symbol
     except ValueError:
@@ -108,12 +106,12 @@ def plain_name(symbol: str) -> str:
         return re.sub(r"\$(?:u([0-9a-f]{2})|([A-Z]{1,2}))\$", _unescape, name)
 
     # Remove template arguments, parameters and the return type. The latter ends at the last space,
-    # except in names such as "operator new" and "<T as Trait>::method".
+    # except in names such as "operator new".
     name = name.replace("(anonymous namespace)::", "")
     while (shorter := _TEMPLATE_ARGUMENTS.sub("", name)) != name:
         name = shorter
     name = name.partition("(")[0]
-    return name if "operator" in name or name.startswith("<") else name.rpartition(" ")[2]
+    return name if "operator" in name else name.rpartition(" ")[2]
 
 
 def _unescape(match: re.Match[str]) -> str:
@@ -123,7 +121,7 @@ def _unescape(match: re.Match[str]) -> str:
 def _crate(function: str) -> str | None:
     """Return the crate of a function in Rust; None for those of the standard library."""
     match = _CRATE.match(function)
-    return match[1] if match and not _STANDARD_CRATES.fullmatch(match[1]) else None
+    return match[1] if match and not STANDARD_CRATES.fullmatch(match[1]) else None
 
 
 def _is_rust(symbols: Sequence[Symbol]) -> bool:

@@ -27,7 +27,7 @@ from splitbrain.util.setup_work import SETUP_WORK
 logger = logging.getLogger(__name__)
 
 LIMIT_BYTES = 512 * 1024 * 1024
-_EDITION = 6
+_EDITION = 7
 """Part of the cache key. Raise it when a change makes the same file yield other places."""
 _KEPT_PROGRAMS = 50
 

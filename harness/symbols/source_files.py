@@ -11,15 +11,23 @@ from functools import cache
 
 from splitbrain.core.places import OWN_PACKAGE
 
+STANDARD_CRATES = re.compile(
+    r"std(?:_detect)?|core|alloc|panic_\w+|_*rustc[\w-]*|compiler_builtins|hashbrown|gimli|addr2line"
+    r"|object|memchr|miniz_oxide|adler2?"
+)
+"""Rust's standard library, and the crates that it is built from."""
+_TRIMMED_REGISTRY = r"^/cargo/registry/[0-9a-f]{16}/"
+"""Where Cargo says that crates are if it trims paths, as it does for the standard library."""
 _WITHOUT_PLACES = re.compile(
     r"^/(?:usr/(?:include|lib|local/include)|rustc|rust/deps)/"
+    rf"|{_TRIMMED_REGISTRY}(?:{STANDARD_CRATES.pattern}|libc)-\d"
     r"|/(?:rustlib|sysroot|include/c\+\+)/|\.pb\.(?:cc|h)$"
     # A compiler may link its runtime with source lines into a program that has none.
     r"|/(?:libgcc|libstdc\+\+-v3|compiler-rt|libcxx(?:abi)?|(?:glibc|musl)-\d+\.[\d.]+)/"
     r"|\.(?:[sS]|asm)$"  # a line of assembly may begin after a prefix, inside an instruction
 )
 _CARGO_CRATE = re.compile(
-    r"/\.?cargo/(?:registry/(?:src/[^/]+/)?([^/]+)"
+    r"/\.?cargo/(?:registry/(?:src/[^/]+/|[0-9a-f]{16}/)?([^/]+)"
     r"|git/checkouts/[^/]+/[^/]+/(?:[^/]+/)*?([^/]+)/src/"  # a member of a workspace
     r"|git/checkouts/([^/]+)-[0-9a-f]+/)"
 )

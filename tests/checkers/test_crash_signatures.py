@@ -321,6 +321,15 @@ def test_a_crash_does_not_take_the_frames_of_a_later_one():
     [
         ("_ZN2kv6commitEc.cold", ("kv::commit", "kv+0x11a0")),
         ("_RNvNtCsjrHSEGnQ3l9_2kv3log6commit", ("kv::log::commit", "kv+0x11a0")),
+        (
+            "_RNvMNtCs8kTM8mIcGIG_2kv5storeINtB2_3LoghE6commit",
+            ("kv::store::Log::commit", "kv+0x11a0"),
+        ),
+        (
+            "_RNvXCs8kTM8mIcGIG_2kvNtB2_3LogNtB2_3Run3run",
+            ("<kv::Log as kv::Run>::run", "kv+0x11a0"),
+        ),
+        ("_RINvCs8kTM8mIcGIG_2kv5applyNtB2_9CutS", ("kv::apply", "kv+0x11a0")),
         ("_RNvNtCsjrHSEGnQ3l9_3std2rt10lang_start", ("kv+0x11a0",)),
     ],
 )

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from splitbrain.cluster.clock_libraries import C_STANDARD
 from splitbrain.core.places import OWN_PACKAGE, Function, Program
 from splitbrain.releases.go_toolchain import find_go
 from splitbrain.symbols import dwarf
@@ -73,7 +74,7 @@ def test_go_has_places_in_a_store_and_a_cache_but_not_behind_a_logger(tmp_path):
 @pytest.mark.parametrize("debug", ["-Cdebuginfo=1", "-Cstrip=debuginfo"])
 def test_rust_has_places_in_a_store(tmp_path, debug):
     crates = {"my-store": 'std::fs::File::open("a").unwrap().sync_all()', "plain": "println!()"}
-    rustc = ["rustc", "--edition=2021", debug, "-L."]
+    rustc = ["rustc", "--edition=2024", debug, "-L."]
     for name, body in crates.items():
         source = tmp_path / f".cargo/registry/src/index/{name}-1.0.0/{name}.rs"
         write(source, f"pub fn work() {{ let _ = {body}; }}")
@@ -89,7 +90,7 @@ def test_a_bundled_library_has_places_if_it_is_named_and_fits(tmp_path, monkeypa
     project = tmp_path / "external/db"
     write(project / "main.c", "void eval(void); int main(void) { eval(); }")
     write(project / "deps/lua/lua.c", "int a; void eval(void) {" + "a++;\n" * 1000 + "}")
-    subprocess.run(["cc", "-g", "main.c", "deps/lua/lua.c"], cwd=project, check=True)
+    subprocess.run(["cc", C_STANDARD, "-g", "main.c", "deps/lua/lua.c"], cwd=project, check=True)
     assert packages(project / "a.out") == ({OWN_PACKAGE}, {"lua"})
     assert packages(project / "a.out", "lua") == ({OWN_PACKAGE, "lua"}, set())
     monkeypatch.setattr(dwarf, "LINES_LIMIT_BYTES", 500)
@@ -105,10 +106,26 @@ def test_a_bundled_library_has_places_if_it_is_named_and_fits(tmp_path, monkeypa
         ("/u/.cargo/git/checkouts/sled-12ab/34cd/crates/pages/src/lib.rs", "pages"),
         ("/db/vendor/redb/src/lib.rs", "redb"),
         ("/rustc/12ab/library/std/src/fs.rs", None),
+        ("/cargo/registry/25cdd57fae9f0462/gimli-0.34.0/src/read/line.rs", None),
+        ("/cargo/registry/25cdd57fae9f0462/lsm-tree-2.0.1/src/lib.rs", "lsm_tree"),
+        ("/u/.cargo/registry/src/index/gimli-0.34.0/src/lib.rs", "gimli"),
     ],
 )
 def test_the_path_of_a_file_names_its_crate(path, package):
     assert SourceFiles(["/db/src/main.rs", path]).package_of(path) == package
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not shutil.which("rustc"), reason="needs rustc")
+def test_rust_functions_are_selected_by_the_names_in_their_source(tmp_path):
+    log = "struct Log<T>(T); impl<T> Log<T> { fn commit(&self) {} }"
+    write(
+        tmp_path / "db.rs", f"{log}\nfn apply<T>(_: T) {{}}\nfn main() {{ apply(Log(1).commit()) }}"
+    )
+    subprocess.run(["rustc", "--edition=2024", "-g", "db.rs"], cwd=tmp_path, check=True)
+    program = read_program("own", (tmp_path / "db").read_bytes())
+    assert program.offsets_at("db::Log*::commit")
+    assert program.offsets_at("db::apply")
 
 
 def test_a_name_that_the_own_code_has_does_not_mean_a_dependency():

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from splitbrain.cluster.clock_libraries import C_STANDARD
 from splitbrain.store.places_files import CODE_COVERAGE, read_coverage
 
 pytestmark = pytest.mark.linux
@@ -38,7 +39,7 @@ def test_a_run_measures_the_packages_that_its_system_names(tmp_path):
     (tmp_path / "deps/lua").mkdir(parents=True)
     (tmp_path / "deps/lua/lua.c").write_text("void eval(void) {}")
     (tmp_path / "main.c").write_text(MAIN)
-    subprocess.run(["cc", "-g", "main.c", "deps/lua/lua.c"], cwd=tmp_path, check=True)
+    subprocess.run(["cc", C_STANDARD, "-g", "main.c", "deps/lua/lua.c"], cwd=tmp_path, check=True)
     (tmp_path / "own.py").write_text(SYSTEM.replace("PROGRAM", str(tmp_path / "a.out")))
     fault = {"id": "it", "kind": "thread-pause", "start": {"at_s": 0}, "duration_s": 1}
     (tmp_path / "faults.json").write_text(json.dumps({"version": 1, "faults": [fault]}))

@@ -10,6 +10,7 @@ import pytest
 from compiled_programs import compiled, line_of, split_off_debug
 from elftools.elf.elffile import ELFFile
 
+from splitbrain.cluster.clock_libraries import C_STANDARD
 from splitbrain.core.places import Function, Program, describe_place
 from splitbrain.releases.go_toolchain import find_go
 from splitbrain.symbols.image import Image
@@ -71,7 +72,7 @@ def test_a_class_with_a_method_main_is_no_crate_even_beside_code_in_rust(tmp_pat
         f'extern "C" void {linked}() {{}}\n'
         "int main() {}\n"
     )
-    subprocess.run(["c++", "own.cc"], cwd=tmp_path, check=True)
+    subprocess.run(["c++", "-std=gnu++23", "own.cc"], cwd=tmp_path, check=True)
     assert "store::commit" in dict(read(tmp_path / "a.out").places()).values()
 
 
@@ -105,7 +106,7 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
         caller = "main" if name == "kept" else "other"
         text = f"inline void both() {{\n{lines}}}\nint {caller}() {{ both(); return 0; }}\n"
         (tmp_path / f"{name}.cc").write_text(text)
-    subprocess.run(["c++", "-g", "kept.cc", "dropped.cc"], cwd=tmp_path, check=True)
+    subprocess.run(["c++", "-std=gnu++23", "-g", "kept.cc", "dropped.cc"], cwd=tmp_path, check=True)
     functions = [it for it in read(tmp_path / "a.out").functions if it.name == "both"]
     assert [Path(function.file).name for function in functions] == ["kept.cc"]
 
@@ -115,7 +116,9 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
 def test_a_closure_in_a_function_of_the_library_is_named_after_its_author(tmp_path):
     lines = ["#include <thread>", "volatile int sink;", "int main() {", "std::thread([] {"]
     (tmp_path / "own.cc").write_text("\n".join([*lines, "sink = 1;", "}).join();", "}"]))
-    subprocess.run(["c++", "-O2", "-g", "-pthread", "own.cc"], cwd=tmp_path, check=True)
+    subprocess.run(
+        ["c++", "-std=gnu++23", "-O2", "-g", "-pthread", "own.cc"], cwd=tmp_path, check=True
+    )
     assert "own.cc:5 in main" in dict(read(tmp_path / "a.out").places()).values()
 
 
@@ -145,8 +148,8 @@ def test_lines_of_the_compilers_runtime_are_not_taken_for_those_of_the_program(t
     runtime.mkdir(parents=True)
     (runtime / "divide.c").write_text("int __divide(int a, int b) { return a / b; }")
     (tmp_path / "own.c").write_text("int main(void) { return 0; }")
-    subprocess.run(["cc", "-g", "-c", "divide.c"], cwd=runtime, check=True)
-    subprocess.run(["cc", "own.c", runtime / "divide.o"], cwd=tmp_path, check=True)
+    subprocess.run(["cc", C_STANDARD, "-g", "-c", "divide.c"], cwd=runtime, check=True)
+    subprocess.run(["cc", C_STANDARD, "own.c", runtime / "divide.o"], cwd=tmp_path, check=True)
     program = read(tmp_path / "a.out")
     assert [name for _, name in program.places()] == ["main"]
     assert "build it with -g" in program.lack
@@ -266,6 +269,11 @@ def test_a_program_is_fetched_once_and_a_huge_one_never(tmp_path, monkeypatch):
         ("_ZN2db3putIiEEvT_", "db::put"),
         ("_ZN12_GLOBAL__N_15flushEv", "flush"),
         ("_ZN2db5Store5flush17h0123456789abcdefE", "db::Store::flush"),
+        ("_RNvMNtCs8kTM8mIcGIG_2kv5storeINtB2_3LoghE6commit", "kv::store::Log::commit"),
+        ("_RNvMs_Cs8kTM8mIcGIG_2kvNtB4_3Log6commit.llvm.123", "kv::Log::commit"),
+        ("_RINvCs8kTM8mIcGIG_2kv5applyFEhE", "kv::apply"),
+        ("_RNCNvCs8kTM8mIcGIG_2kv4main0", "kv::main::{{closure}}"),
+        ("_RNvXCs8kTM8mIcGIG_2kvThhENtB2_3Run3run", "<(u8, u8) as kv::Run>::run"),
         ("_Znot a name", "_Znot a name"),
     ],
 )
