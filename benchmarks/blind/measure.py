@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from statistics import median
 
+from splitbrain.cluster.clock_libraries import C_STANDARD
 from splitbrain.core.errors import SetupError
 from splitbrain.core.journal import FaultEvent, FaultState, RecordStream
 from splitbrain.releases.go_toolchain import find_go
@@ -142,7 +143,8 @@ def _build(source: str) -> None:
     if (HERE / source / "go.mod").exists():
         _build_go(source, "server" if source == "store" else f"{source}-server")
         return
-    command = ["cc", "-O2", "-g", "-pthread", "-o", BUILD / f"{source}-server", "server.c"]
+    program = BUILD / f"{source}-server"
+    command = ["cc", C_STANDARD, "-O2", "-g", "-pthread", "-o", program, "server.c"]
     if not shutil.which("cc") or subprocess.run(command, cwd=HERE / source, check=False).returncode:
         sys.exit(f"the store {source} was not built: it needs a C compiler")
 

@@ -48,9 +48,8 @@ static int has_go_note(const struct dl_phdr_info *program, const ElfW(Phdr) * pa
 }
 
 /* Called for the program itself first; returning 1 ends the iteration. */
-static int look_for_go(struct dl_phdr_info *program, size_t size, void *found)
+static int look_for_go(struct dl_phdr_info *program, size_t, void *found)
 {
-    (void)size;
     for (int i = 0; i < program->dlpi_phnum; i++)
         if (program->dlpi_phdr[i].p_type == PT_NOTE)
             *(int *)found |= has_go_note(program, &program->dlpi_phdr[i]);
@@ -300,12 +299,11 @@ EXPORTED int pthread_cond_clockwait(pthread_cond_t *condition, pthread_mutex_t *
 #endif
 
 /* Returns whether a condition uses the monotonic clock, which is bit 1 of __wrefs in glibc. */
-static int is_monotonic(const pthread_cond_t *condition)
+static int is_monotonic([[maybe_unused]] const pthread_cond_t *condition)
 {
 #ifdef __GLIBC__
     return (condition->__data.__wrefs & 2) != 0;
 #else
-    (void)condition;
     return 0;
 #endif
 }

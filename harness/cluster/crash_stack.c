@@ -120,10 +120,9 @@ struct place {
     const char *path; /* empty for the program itself; NULL if no file has the address */
 };
 
-static int find_file(struct dl_phdr_info *file, size_t size, void *data)
+static int find_file(struct dl_phdr_info *file, size_t, void *data)
 {
     struct place *place = data;
-    (void)size;
     for (const ElfW(Phdr) *part = file->dlpi_phdr; part < file->dlpi_phdr + file->dlpi_phnum; part++)
         if (part->p_type == PT_LOAD &&
             place->address - file->dlpi_addr - part->p_vaddr < part->p_memsz) {

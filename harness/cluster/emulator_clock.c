@@ -8,10 +8,8 @@
 
 static __thread long long elapsed_ms;
 
-__attribute__((visibility("default"))) int gettimeofday(struct timeval *restrict now,
-                                                        void *restrict zone)
+__attribute__((visibility("default"))) int gettimeofday(struct timeval *restrict now, void *restrict)
 {
-    (void)zone;
     elapsed_ms++;
     now->tv_sec = elapsed_ms / 1000;
     now->tv_usec = elapsed_ms % 1000 * 1000;

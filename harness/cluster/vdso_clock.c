@@ -59,10 +59,9 @@ EXPORTED long skewed_gettimeofday(struct timeval *moment, struct timezone *zone,
     return 0;
 }
 
-EXPORTED time_t skewed_time(time_t *moment, const void *unused, struct view *view)
+EXPORTED time_t skewed_time(time_t *moment, const void *, struct view *view)
 {
     struct timespec now;
-    (void)unused;
     shown(CLOCK_REALTIME, &now, view);
     if (moment)
         *moment = now.tv_sec;

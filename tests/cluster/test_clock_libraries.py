@@ -2,14 +2,18 @@
 
 import json
 import mmap
+import os
 import platform
+import re
 import select
+import shutil
 import subprocess
 import sys
 import threading
 import time
 
 import pytest
+from elftools.elf.elffile import ELFFile
 
 from splitbrain.cluster import clock_libraries
 from splitbrain.cluster.agent import paths, vdso
@@ -23,6 +27,7 @@ pytestmark = [
     pytest.mark.skipif(clock_libraries.compiler() is None, reason="there is no C compiler"),
 ]
 SECOND = 1_000_000_000
+CC = (clock_libraries.compiler(), clock_libraries.C_STANDARD)
 
 # All functions that read the time, with the true clock by a raw system call.
 _READER = """
@@ -222,7 +227,7 @@ int main(void)
 def test_waits_for_a_wall_clock_time_keep_their_length(skew_file, tmp_path, offset_s):
     (tmp_path / "waiter.c").write_text(_WAITER)
     program = tmp_path / "waiter"
-    command = [clock_libraries.compiler(), "-o", program, tmp_path / "waiter.c", "-lpthread"]
+    command = [*CC, "-o", program, tmp_path / "waiter.c", "-lpthread"]
     subprocess.run(command, check=True)
     write_skew({"offset_ns": offset_s * SECOND})
     done = subprocess.run(
@@ -292,6 +297,24 @@ def test_missing_compiler_is_reported_with_a_fix(monkeypatch, tmp_path):
         clock_libraries.clock_libraries()
 
 
+def _compilers():
+    """Return each C compiler on the path: beside the default, there may be the distribution's."""
+    found = filter(None, (shutil.which("cc", path=folder) for folder in os.get_exec_path()))
+    return sorted({os.path.realpath(program) for program in found})
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("compiler", _compilers())
+def test_libraries_need_nothing_of_their_compiler_on_a_node(monkeypatch, tmp_path, compiler):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(clock_libraries, "compiler", lambda: compiler)
+    for path in clock_libraries.compiled_libraries(clock_libraries._COMPILER_ARGUMENTS).values():
+        with path.open("rb") as file:
+            tags = ELFFile(file).get_section_by_name(".dynamic").iter_tags("DT_NEEDED")
+            needed = {re.split(r"[-.]", tag.needed)[0] for tag in tags}
+        assert needed <= {"libc", "libdl", "libpthread", "ld"}, path.name
+
+
 @pytest.mark.thorough
 def test_library_is_compiled_once(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
@@ -343,7 +366,7 @@ def test_static_program_sees_the_skew(skew_file, tmp_path, monkeypatch):
     monkeypatch.setattr(vdso, "LIBRARY", library)
     program = tmp_path / "reader"
     (tmp_path / "reader.c").write_text(_STATIC)
-    command = [clock_libraries.compiler(), "-static", "-o", program, tmp_path / "reader.c"]
+    command = [*CC, "-static", "-o", program, tmp_path / "reader.c"]
     subprocess.run([*command, "-lpthread"], check=True)
     with subprocess.Popen(
         [program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -379,7 +402,7 @@ def test_32_bit_program_is_rejected(skew_file, tmp_path):
     source, program = tmp_path / "narrow.s", tmp_path / "narrow"
     source.write_text(_NARROW)
     flags = ("-m32", "-nostdlib", "-static")
-    subprocess.run([clock_libraries.compiler(), *flags, "-o", program, source], check=True)
+    subprocess.run([*CC, *flags, "-o", program, source], check=True)
     try:
         process = subprocess.Popen([program])
     except OSError:
@@ -454,7 +477,7 @@ def test_allocator_may_read_the_clock(skew_file, tmp_path):
     """Redis's allocator does so before memory can be allocated."""
     source, program = tmp_path / "allocator.c", tmp_path / "allocator"
     source.write_text(_ALLOCATOR)
-    subprocess.run([clock_libraries.compiler(), source, "-o", program], check=True)
+    subprocess.run([*CC, source, "-o", program], check=True)
     assert subprocess.run([program], env=skew_file, timeout=30, check=False).returncode == 0
 
 
@@ -525,7 +548,7 @@ int main(void) {
 )
 def test_builds_with_sanitizers_see_the_skew_and_report_nothing(skew_file, tmp_path, flags):
     program = tmp_path / "program"
-    build = ["gcc", *f"-fsanitize={flags}".split(), "-pthread", "-xc", "-", "-o", program]
+    build = [*CC, *f"-fsanitize={flags}".split(), "-pthread", "-xc", "-", "-o", program]
     subprocess.run(build, input=_THREADS, text=True, check=True)
     write_skew({"offset_ns": -3600 * SECOND})
     # Older sanitizers do not know all addresses that newer kernels choose at random.

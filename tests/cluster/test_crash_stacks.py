@@ -58,7 +58,8 @@ def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("crashes")
     (folder / "kv.c").write_text(SOURCE)
     for flags in (("-o", "kv"), ("-s", "-o", "stripped")):
-        subprocess.run([clock_libraries.compiler(), "kv.c", *flags], cwd=folder, check=True)
+        command = [clock_libraries.compiler(), clock_libraries.C_STANDARD, "kv.c", *flags]
+        subprocess.run(command, cwd=folder, check=True)
     (folder / "crash_stack.so").write_bytes(clock_libraries.crash_library()["crash_stack.so"])
     return folder
 

@@ -3,12 +3,14 @@
 import subprocess
 from pathlib import Path
 
+from splitbrain.cluster.clock_libraries import C_STANDARD
+
 COUNTER = Path(__file__).parents[1] / "testdata/programs/counter.c"
 
 
 def compiled(folder: Path, *flags: str, source: Path = COUNTER) -> Path:
     program = folder / "".join((source.stem, *flags)).replace("=", "")
-    subprocess.run(["cc", "-O2", "-pthread", *flags, "-o", program, source], check=True)
+    subprocess.run(["cc", C_STANDARD, "-O2", "-pthread", *flags, "-o", program, source], check=True)
     return program
 
 
