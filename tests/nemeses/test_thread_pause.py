@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import time
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -37,7 +38,8 @@ PID = (
 HAS_ITS_CODE = f"""python3 -c '
 import sys
 pid = sys.argv[1]
-(row,) = [it.split() for it in open(f"/proc/{{pid}}/maps") if "r-xp" in it and "/opt/" in it]
+rows = map(str.split, open(f"/proc/{{pid}}/maps"))
+(row,) = [it for it in rows if it[1] == "r-xp" and it[-1] == "/opt/counter"]
 first, end = (int(number, 16) for number in row[0].split("-"))
 memory, file = open(f"/proc/{{pid}}/mem", "rb"), open("/opt/counter", "rb")
 memory.seek(first), file.seek(int(row[2], 16))
@@ -371,6 +373,26 @@ def test_lines_are_read_from_a_separate_file_on_the_node(tmp_path):
         with under(cluster, "thread-pause", at=RACE):
             await_true(lambda: pauses_of(cluster))
         assert {*cluster.threads.counts} == {f"{RACE} in add"}
+
+
+def test_a_library_in_a_folder_below_the_program_is_not_its_own(tmp_path):
+    """So it is with the runtime of a compiler in /opt/gcc, and a daemon in /opt."""
+    library = compiled(
+        tmp_path, "-DLIBRARY", "-shared", "-fPIC", source=COUNTER.with_name("loader.c")
+    )
+    (tmp_path / "gcc").mkdir()
+    beside, below = (
+        library.copy(tmp_path / "libtwice.so"),
+        library.copy(tmp_path / "gcc/libgcc_s.so"),
+    )
+    source = tmp_path / "daemon.c"
+    source.write_text('#include <stdio.h>\nint main() { puts(""); fflush(stdout); getchar(); }\n')
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    preload = {"LD_PRELOAD": f"{beside}:{below}"}
+    with subprocess.Popen([compiled(tmp_path, source=source)], env=preload, **pipes) as process:
+        process.stdout.readline()
+        assert str(below) in Path(f"/proc/{process.pid}/maps").read_text()
+        assert {file.name for file in code_files.of_process(process.pid)} == {"daemon", beside.name}
 
 
 @pytest.mark.parametrize(("text", "files"), [("a server", ["node"]), ("NODE_OPTIONS", [])])
