@@ -53,6 +53,8 @@ from splitbrain.system_under_test.databases.shared.versions import find_version,
 from splitbrain.util.polling import wait_until
 
 JAVA = "/usr/bin/java"
+LIST_JAVAS = f"echo {JAVA}; command -v java; ls /usr/lib/jvm/*/bin/java"
+"""Prints the programs that a host may have, its default first."""
 REPLICAS = 3
 START_LIMIT_S = 120.0
 ANSWER_LIMIT_S = 5.0
@@ -191,7 +193,7 @@ class Cassandra(Database):
             lines += ["start_native_transport: true"]
             lines += [] if is_periodic else ["commitlog_sync_batch_window_in_ms: 2"]
         else:
-            self.write_config(host, "jvm.options", _java_options(host))
+            self._install_java(host)
         self.write_config(host, "cassandra.yaml", lines)
         host.put(LOGBACK.encode(), f"{self.config}/logback.xml")
 
@@ -239,8 +241,24 @@ class Cassandra(Database):
         return self.home is not None and re.search(r"-[0-3]\.", self._jar().name) is not None
 
     def _java(self) -> str:
-        bundled_java = Path(self.home or "", "java/bin/java")
-        return str(bundled_java) if bundled_java.exists() else JAVA
+        if self._is_before_4():
+            return self._bundled_java() or JAVA
+        return f"{self.config}/java"
+
+    def _bundled_java(self) -> str | None:
+        java = Path(self.home or "", "java/bin/java")
+        return str(java) if java.exists() else None
+
+    def _install_java(self, host: Host) -> None:
+        """Link to a Java that fits, and write its options. Raises: SetupError if there is none.
+
+        Cassandra installs a security manager. Java allows that only on request from version 18 on,
+        and not at all from 24 on; version 11 does not understand the request.
+        """
+        java, version = _choose_java(host, self._bundled_java())
+        options = ["-Djava.security.manager=allow"] if version >= 18 else []
+        self.write_config(host, "jvm.options", options)
+        host.run(("ln", "-sf", java, self._java()))
 
     def _jar(self) -> Path:
         stems = ("lib/cassandra-all", "lib/apache-cassandra")
@@ -404,19 +422,19 @@ def _module_options() -> Sequence[str]:
     ]
 
 
-def _java_options(host: Host) -> Sequence[str]:
-    """Return the options that the host's version of Java needs. Raises: SetupError if none do.
-
-    Cassandra installs a security manager. Java allows that only on request from version 18 on, and
-    not at all from 24 on; version 11 does not understand the request.
-    """
-    match = re.search(rb'version "(?:1\.)?(\d+)', host.run((JAVA, "-version")).stderr)
-    version = int(match[1]) if match else 17
-    if not 11 <= version <= 23:
-        message = f"Cassandra needs Java 11 to 23, and {JAVA} of {host.node} is Java {version}"
-        advice = "install openjdk-21-jre-headless, and choose it: update-alternatives --config java"
-        raise SetupError(message, advice=advice)
-    return ["-Djava.security.manager=allow"] if version >= 18 else []
+def _choose_java(host: Host, bundled: str | None) -> tuple[str, int]:
+    """Return the path and version of a host's first Java that Cassandra 4 and later can use."""
+    installed = host.run(("sh", "-c", LIST_JAVAS), check=False).stdout.decode().splitlines()
+    unfit = set()
+    for java in dict.fromkeys([bundled, *installed] if bundled else installed):
+        said = host.run((java, "-version"), check=False).stderr
+        if match := re.search(rb'version "(?:1\.)?(\d+)', said):
+            if 11 <= (version := int(match[1])) <= 23:
+                return java, version
+            unfit.add(version)
+    found = f"only Java {' and '.join(map(str, sorted(unfit)))}" if unfit else "none"
+    message = f"Cassandra needs Java 11 to 23, and {host.node} has {found}"
+    raise SetupError(message, advice="install openjdk-17-jre-headless or openjdk-21-jre-headless")
 
 
 def _count_required_replicas(level: str, replicas: int) -> int:

@@ -35,24 +35,58 @@ def test_a_home_without_cassandra_is_refused(tmp_path: Path) -> None:
         system.daemons("n1", ONE)
 
 
-def java_options(version: str) -> bytes:
-    """Return the options of Java that are installed on a host with this version."""
+def installed(javas: dict[str, str], home: Path) -> tuple[str, bytes]:
+    """Return the Java that runs Cassandra on a host with these versions, and its options."""
     files: dict[str, bytes] = {}
-    host = SimpleNamespace(
-        node="n1",
-        put=lambda data, path: files.update({path: data}),
-        run=lambda _: SimpleNamespace(stderr=f'openjdk version "{version}" 2025-04-15'.encode()),
-    )
-    Cassandra().install(host, ONE)
-    return files["/etc/splitbrain/cassandra/jvm.options"]
+    links: dict[str, str] = {}
+
+    def run(argv: tuple[str, ...], **_: object) -> SimpleNamespace:
+        if argv[0] == "ln":
+            links[argv[-1]] = argv[-2]
+        said = f'openjdk version "{javas[argv[0]]}" 2025-04-15' if argv[0] in javas else "not found"
+        listed = ["/usr/bin/java", *(java for java in javas if java.startswith("/usr/"))]
+        return SimpleNamespace(stdout="\n".join(listed).encode(), stderr=said.encode())
+
+    host = SimpleNamespace(node="n1", put=lambda data, path: files.update({path: data}), run=run)
+    system = Cassandra()
+    system.home = str(home)
+    system.install(host, ONE)
+    (daemon,) = system.daemons("n1", ONE)
+    return links[daemon.argv[0]], files[daemon.argv[1].removeprefix("@")]
 
 
-def test_the_security_manager_is_requested_where_java_needs_that() -> None:
-    assert java_options("11.0.2") == java_options("17.0.15") == b""
-    assert java_options("21.0.9") == b"-Djava.security.manager=allow\n"
-    for version, major in (("1.8.0_402", 8), ("25", 25)):
-        with pytest.raises(SetupError, match=f"needs Java 11 to 23, .* of n1 is Java {major};"):
-            java_options(version)
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    (tmp_path / "lib").mkdir()
+    (tmp_path / "lib/cassandra-all-5.0.9.jar").touch()
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("version", "options"),
+    [("11.0.2", b""), ("17.0.15", b""), ("21.0.9", b"-Djava.security.manager=allow\n")],
+)
+def test_the_first_java_that_fits_gets_its_options(
+    home: Path, version: str, options: bytes
+) -> None:
+    fitting = "/usr/lib/jvm/b/bin/java"
+    javas = {"/usr/bin/java": "25", "/usr/lib/jvm/a/bin/java": "1.8.0_402", fitting: version}
+    assert installed(javas, home) == (fitting, options)
+    assert installed(javas | {"/usr/bin/java": "17"}, home) == ("/usr/bin/java", b"")
+
+
+def test_the_java_of_the_home_comes_first(home: Path) -> None:
+    bundled = home / "java/bin/java"
+    bundled.parent.mkdir(parents=True)
+    bundled.touch()
+    assert installed({"/usr/bin/java": "21", str(bundled): "11"}, home) == (str(bundled), b"")
+
+
+def test_a_host_without_a_java_that_fits_is_refused(home: Path) -> None:
+    with pytest.raises(SetupError, match="needs Java 11 to 23, and n1 has only Java 8 and 25; ins"):
+        installed({"/usr/bin/java": "25", "/usr/local/bin/java": "1.8.0_402"}, home)
+    with pytest.raises(SetupError, match="n1 has none; install"):
+        installed({}, home)
 
 
 def test_a_level_needs_enough_nodes() -> None:
