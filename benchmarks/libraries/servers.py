@@ -17,7 +17,7 @@ BUILD = HERE.parents[1] / "build/libraries"
 MANIFEST = """\
 [package]
 name = "{name}"
-edition = "2021"
+edition = "2024"
 
 [workspace]
 
