@@ -21,7 +21,7 @@ def find_go() -> Path:
     Python's own folder comes before the path, since `splitbrain[go]` installs a Go there.
     """
     problems = []
-    for folder in (Path(sys.executable).parent, *os.get_exec_path()):
+    for folder in (str(Path(sys.executable).parent), *os.get_exec_path()):
         if found := shutil.which("go", path=folder):
             go = Path(found).absolute()
             if (problem := _problem_of(go)) is None:
