@@ -9,6 +9,7 @@ on the hosts, and a copy of this one for the controller.
 
 import json
 import sys
+import sysconfig
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from splitbrain.cluster.agent_client import FOLDER
 from splitbrain.cluster.programs import first_error, run_tool
 from splitbrain.core.errors import SetupError
 
+LIBRARY = Path(sysconfig.get_path("stdlib")).resolve()
+"""This Python's standard library. It may lie beside that of Debian's default Python."""
 _HOSTS_PYTHON = "/usr/bin/python3"
 _HOSTS_MODULES = ("/usr/lib/python3", f"{FOLDER}/")
 """Directories of the modules that Debian's Python imports: its own, and the agent."""
@@ -40,7 +43,11 @@ def compile_modules(
     check: called between batches; it raises to give up.
     Files that are not valid Python are left out.
     """
-    hosts = {name: path for name, path in sources.items() if name.startswith(_HOSTS_MODULES)}
+    hosts = {
+        name: path
+        for name, path in sources.items()
+        if name.startswith(_HOSTS_MODULES) and not name.startswith(f"{LIBRARY}/")
+    }
     others = {name: path for name, path in sources.items() if name not in hosts}
     for python, modules in ((_HOSTS_PYTHON, hosts), (sys.executable, others)):
         listed = [(name, str(path)) for name, path in modules.items()]

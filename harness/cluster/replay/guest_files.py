@@ -7,6 +7,7 @@ which Linux unpacks into memory. Most files have the same path there as on this 
 import importlib.metadata
 import os
 import re
+import shlex
 import stat
 import sys
 import sysconfig
@@ -19,15 +20,23 @@ from tempfile import TemporaryDirectory
 from splitbrain.cluster.agent_client import FOLDER as AGENT_FOLDER
 from splitbrain.cluster.clock_libraries import compiled_libraries
 from splitbrain.cluster.replay.archive import Archive
-from splitbrain.cluster.replay.bytecode import compile_modules
+from splitbrain.cluster.replay.bytecode import LIBRARY, compile_modules
 from splitbrain.cluster.replay.debian_packages import files_of, status_of
+from splitbrain.cluster.replay.loaded_files import (
+    at_real_paths,
+    is_library,
+    libraries_of,
+    with_links,
+)
 from splitbrain.cluster.replay.machine_code import idle_program, stop_program
 from splitbrain.cluster.replay.private_files import own_settings, public_settings
 from splitbrain.core.errors import SetupError
 from splitbrain.core.plugin import unwrapped
 
-_PACKAGE = Path(__file__).parents[2]
+_PACKAGE = Path(__file__).parents[2].resolve()
 """splitbrain itself."""
+_INTERPRETER = Path(sys.base_prefix, "bin", LIBRARY.name).resolve()
+"""The Python behind the virtual environment. It is named like its library, such as python3.14."""
 PACKAGES = (
     *("e2fsprogs", "iproute2", "kmod", "libstdc++6", "mount", "nftables", "openssh-server"),
     *("gdb", "procps", "python3", "tar", "util-linux"),
@@ -187,9 +196,8 @@ def _copied_files(packages: Sequence[str], homes: Iterable[str]) -> Iterator[Pat
     """Yield what the guest has at the same path."""
     yield from filter(_is_public, _files_of_packages(packages))
     yield from _python_files()
-    yield from _site_packages()
     for home in homes:
-        yield from tree(Path(home))
+        yield from at_real_paths(tree(Path(home)))
 
 
 def _files_of_packages(packages: Sequence[str]) -> Iterator[Path]:
@@ -201,6 +209,9 @@ def _files_of_packages(packages: Sequence[str]) -> Iterator[Path]:
         is_etc_file = name.startswith("/etc/") and not os.path.isdir(name)  # noqa: PTH112
         if not _LEFT_OUT.match(name) and not is_etc_file:
             yield Path(name)
+            # `ldconfig` may have pointed a package's link at a newer library that is in no package.
+            if is_library(Path(name)):
+                yield from with_links(Path(name))
     yield from public_settings(filter(_is_public, tree(Path("/etc"))))
     # Links such as `awk` are made by update-alternatives, so no package lists them.
     for folder in ("/usr/bin", "/usr/sbin"):
@@ -217,24 +228,18 @@ def _is_public(path: Path) -> bool:
 
 
 def _python_files() -> Iterator[Path]:
-    if _is_from_debian():
-        return
-    yield from tree(Path(sysconfig.get_path("stdlib")), _NOT_IN_LIBRARY)
-    base = Path(sys.base_prefix)
-    yield from (*base.glob("bin/python3*"), *base.glob("lib/libpython*"))
-
-
-def _is_from_debian() -> bool:
-    """Return whether this Python is that of Debian, which the hosts need anyway."""
-    return sys.base_prefix == "/usr"
+    """Yield this Python, its packages, and the shared libraries that any of them loads."""
+    files = [*at_real_paths((*tree(LIBRARY, _NOT_IN_LIBRARY), *_site_packages()))]
+    yield _INTERPRETER
+    yield from files
+    yield from libraries_of(_INTERPRETER, filter(is_library, files))
 
 
 def _environment() -> str:
     """Return the shell variables by which the guest finds Python and its packages."""
-    folders = [Path(sysconfig.get_path("purelib")), _PACKAGE.parent]
-    path = ":".join(dict.fromkeys(str(folder) for folder in folders))
-    python = f"{sys.base_prefix}/bin/python3.{sys.version_info.minor}"
-    return f"PYTHON={python}\nPYTHONPATH={path}\nexport PYTHONPATH\n"
+    folders = [Path(sysconfig.get_path("purelib")).resolve(), _PACKAGE.parent]
+    path = shlex.quote(":".join(dict.fromkeys(str(folder) for folder in folders)))
+    return f"PYTHON={shlex.quote(str(_INTERPRETER))}\nPYTHONPATH={path}\nexport PYTHONPATH\n"
 
 
 def python_packages() -> Iterator[importlib.metadata.Distribution]:

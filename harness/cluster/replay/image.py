@@ -289,7 +289,8 @@ def boot_error(machine: Machine) -> SetupError:
 
 def _contents(packages: Sequence[str]) -> Sequence[str]:
     python = sorted(f"Python: {item.name} {item.version}" for item in python_packages())
-    return [*(f"Debian: {line}" for line in versions(packages)), *python]
+    debian = [f"Debian: {line}" for line in versions(packages)]
+    return [*debian, f"Python: {sys.version}", *python]
 
 
 def _content_hash(packages: Sequence[str], homes: Sequence[str], purpose: str) -> str:

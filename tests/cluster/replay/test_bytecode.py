@@ -55,3 +55,18 @@ def test_compiling_can_be_given_up_between_batches(
         list(compile_modules(sources, tmp_path / "stopped", check))
     assert len(list((tmp_path / "stopped").rglob("*.pyc"))) == 2
     assert len(list(compile_modules(sources, tmp_path / "whole"))) == 3
+
+
+def test_a_second_python_of_the_distribution_compiles_its_own_library(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("splitbrain.cluster.replay.bytecode.LIBRARY", Path("/usr/lib/python3.99"))
+    (tmp_path / "source.py").write_text("x = 1")
+    names = ("/usr/lib/python3.99/own.py", "/usr/lib/python3/dist-packages/hosts.py")
+    found = dict(compile_modules(dict.fromkeys(names, tmp_path / "source.py"), tmp_path / "made"))
+    ask = ("/usr/bin/python3", "-Ic", "import sys; print(sys.implementation.cache_tag, end='')")
+    hosts_tag = subprocess.check_output(ask, text=True)
+    assert {Path(name).name for name in found} == {
+        f"own.{sys.implementation.cache_tag}.pyc",
+        f"hosts.{hosts_tag}.pyc",
+    }
