@@ -163,6 +163,7 @@ class ContainerEngine:
         for path in filter(None, [*paths]):
             listed = subprocess.run(("ldd", path), capture_output=True, text=True, check=False)
             paths.update(re.findall(r"/\S+", listed.stdout))
+        paths.add("/etc/ld.so.cache")  # for libraries outside the usual folders
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w") as archive:
             for path in sorted(filter(None, paths)):

@@ -25,7 +25,8 @@ def add_programs(root: Path, programs: Iterable[str]) -> None:
     paths = [str(shutil.which(name, path=PATH)) for name in programs]
     modules = map(str, root.glob("usr/lib/python3*/lib-dynload/*.so"))
     listed = subprocess.run(("ldd", *paths, *modules), capture_output=True, text=True, check=False)
-    for path in {*paths, *re.findall(r"(/\S+) \(0x", listed.stdout)}:
+    # The loader needs its cache to find libraries outside the usual folders.
+    for path in {*paths, "/etc/ld.so.cache", *re.findall(r"(/\S+) \(0x", listed.stdout)}:
         copy(path, root)
 
 
