@@ -3,16 +3,11 @@
 import functools
 import io
 import json
-import marshal
-import sys
 import tarfile
 import threading
+import zlib
 from collections.abc import Mapping, Sequence
 from importlib import resources
-from importlib.machinery import SourceFileLoader
-from importlib.util import MAGIC_NUMBER, source_hash
-from pathlib import Path
-from types import CodeType
 from typing import Any, Protocol
 
 from splitbrain.cluster.agent.program import python_arguments
@@ -26,8 +21,6 @@ from splitbrain.plugins.calls import supervision
 PYTHON = "/usr/bin/python3"
 FOLDER = "/usr/local/lib/splitbrain"
 PRELOAD = f"{FOLDER}/clock_preload.so"
-_CHECKED_BY_HASH = (3).to_bytes(4, "little")
-"""The flags of a .pyc file that is validated by its source's hash, not by its time."""
 _INSTALL_LIMIT_S = 120.0
 """Installing may take this long if the node is emulated on an overloaded computer."""
 _PACKING = threading.Lock()
@@ -47,35 +40,11 @@ def agent_files() -> Mapping[str, bytes]:
 def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
     """Install the agent, and the preloaded libraries that there are, on a node in one step."""
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
-    # Each node is installed by its own thread. With the lock, only the first thread compiles and
-    # packs the agent, and the others get the cached result.
+    # Each node is installed by its own thread. With the lock, only the first thread packs the
+    # agent, and the others get the cached result.
     with _PACKING:
-        packed = archive((*libraries.items(), *crash_library().items(), *_compiled().items()))
+        packed = archive((*libraries.items(), *crash_library().items()))
     host.run(("sh", "-c", script, "install", FOLDER), stdin=packed, timeout_s=_INSTALL_LIMIT_S)
-
-
-@functools.cache
-def _compiled() -> Mapping[str, bytes]:
-    """Return the agent's bytecode (PEP 552), so that nodes with this Python need not compile it."""
-    bytecode_files = {}
-    for path, source in agent_files().items():
-        folder, _, module = path.removesuffix(".py").rpartition("/")
-        code = _load_code(path, source)
-        header = MAGIC_NUMBER + _CHECKED_BY_HASH + source_hash(source)
-        name = f"{folder}/__pycache__/{module}.{sys.implementation.cache_tag}.pyc"
-        bytecode_files[name] = header + marshal.dumps(code)
-    return bytecode_files
-
-
-def _load_code(path: str, source: bytes) -> CodeType | None:
-    """Return the code of one of the agent's files, from this Python's own cache if possible.
-
-    Compiling all of them would take each new process longer than booting its hosts.
-    """
-    file = resources.files("splitbrain.cluster.agent") / path.removeprefix("agent/")
-    if isinstance(file, Path) and not sys.flags.optimize:
-        return SourceFileLoader(path, str(file)).get_code(path)
-    return compile(source, f"{FOLDER}/{path}", "exec", dont_inherit=True, optimize=0)
 
 
 @functools.lru_cache(maxsize=2)
@@ -87,6 +56,9 @@ def archive(more: tuple[tuple[str, bytes], ...]) -> bytes:
         for name, data in files.items():
             member = tarfile.TarInfo(name)
             member.size = len(data)
+            # A node's Python caches the agent's bytecode, and tells by size and time whether that
+            # is outdated. So the time follows from the content, and is always in the past.
+            member.mtime = zlib.crc32(data) >> 2
             member.mode = 0o755 if name.endswith(".so") else 0o644
             packed.addfile(member, io.BytesIO(data))
     return buffer.getvalue()

@@ -1,10 +1,12 @@
 """The agent process on a node: answers, errors and restarts."""
 
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from splitbrain.cluster.agent_client import NodeRefusedError, agent_files, ask
+from splitbrain.cluster.agent_client import NodeRefusedError, agent_files, archive, ask
 from splitbrain.core.errors import RemoteError
 
 pytestmark = pytest.mark.embedded
@@ -105,3 +107,12 @@ def test_agent_is_complete_and_uses_only_the_standard_library():
     assert {"agent/__init__.py", "agent/program.py", "agent/watchdog.py"} <= set(files)
     for name, text in files.items():
         assert b"splitbrain." not in text.replace(b'"inet splitbrain"', b""), name
+
+
+def test_a_node_does_not_run_the_bytecode_of_an_earlier_agent(tmp_path):
+    """Python tells by a file's size and time whether its cached bytecode is outdated."""
+    for release in ("1", "2"):
+        packed = archive((("release.py", f"print({release})".encode()),))
+        subprocess.run(("tar", "-x"), input=packed, cwd=tmp_path, check=True)
+        program = (sys.executable, "-ISc", "import sys; sys.path.append('.'); import release")
+        assert subprocess.check_output(program, cwd=tmp_path, text=True) == f"{release}\n"
