@@ -1,5 +1,6 @@
 """The base of the reference systems: one program on every host, its options, one daemon."""
 
+import contextlib
 import json
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -11,7 +12,7 @@ from typing import Any, ClassVar, cast
 import msgspec
 
 from splitbrain.core.client import Client, ClientCoreFactory, ClientFactory
-from splitbrain.core.errors import UsageError
+from splitbrain.core.errors import RemoteError, UsageError
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.operation import Vocabulary
@@ -20,7 +21,7 @@ from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
 from splitbrain.deprecated.clients import with_exchange
 from splitbrain.system_under_test.reference.host_python import PYTHONS, find_python
-from splitbrain.system_under_test.reference.node import bundle
+from splitbrain.system_under_test.reference.node import bundle, bytecode_cache
 from splitbrain.system_under_test.reference.node.config import option_defaults, read_config
 from splitbrain.system_under_test.reference.node.errors import NodeError, UnknownNameError
 from splitbrain.system_under_test.reference.node_client import NodeClient
@@ -30,6 +31,9 @@ from splitbrain.system_under_test.reference.simulated_service import SimulatedSe
 
 PORT = 7000
 PROGRAM_PATH = "/opt/splitbrain/splitbrain-node.pyz"
+CACHE_PATH = "/usr/local/lib/splitbrain/splitbrain-node.cache"
+"""The program's bytecode. Beside the agent it lasts from run to run, and is removed with that."""
+_COMPILE_LIMIT_S = 120.0
 
 PLACEHOLDERS: Mapping[str, Value] = {
     "node": "n1",
@@ -159,11 +163,14 @@ class ReferenceSystem[N](SimulatedService, System):
 
         Raises: SetupError when the host has no Python 3.11.
         """
-        self._pythons[host.node] = find_python(host)
-        # Given the path, `build` includes bytecode. Slow hosts (a pace above 1) would otherwise
-        # compile for seconds at each start.
-        program = bundle.build(PROGRAM_PATH if topology.pace > 1 else None)
-        host.put(program, PROGRAM_PATH, mode=0o755)
+        python = self._pythons[host.node] = find_python(host)
+        # A slow host would compile for seconds at each start. On others, a cache saves too little.
+        is_slow = topology.pace > 1
+        host.put(bundle.build(CACHE_PATH if is_slow else None), PROGRAM_PATH, mode=0o755)
+        if is_slow:
+            with contextlib.suppress(RemoteError):  # the node also starts without its cache
+                argv = (python, "-I", PROGRAM_PATH, bytecode_cache.FILL)
+                host.run(argv, timeout_s=_COMPILE_LIMIT_S)
         config = {**self.configuration(host.node, topology), "admin_token": self.admin_token}
         text = json.dumps(config, indent=2, sort_keys=True)
         host.put(text.encode(), self._config_path, mode=0o600)

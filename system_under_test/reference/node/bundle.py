@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import functools
 import io
-import marshal
 import zipfile
-from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
 
 NAME = "splitbrain-node.pyz"
@@ -24,30 +22,34 @@ if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))
 """
 
+_USE_CACHE = f"""\
+import sys
+from pathlib import Path
+
+from {PACKAGE} import bytecode_cache
+
+paths = Path(sys.argv[0]), Path({{cache!r}})
+if sys.argv[1:] == [bytecode_cache.FILL]:
+    sys.exit(bytecode_cache.fill(*paths))
+bytecode_cache.use(*paths)
+"""
+
 _DATE = (1980, 1, 1, 0, 0, 0)
-_CHECKED_BY_HASH = b"\3\0\0\0"  # PEP 552
 
 
 @functools.cache
-def build(compiled_for: str | None = None) -> bytes:
+def build(cache: str | None = None) -> bytes:
     """Return the zipapp; equal sources give equal bytes (fixed dates, sorted, uncompressed).
 
-    compiled_for: the path of the zipapp on a node. If it is given, bytecode is included: Python
-        cannot cache bytecode in a zipapp, and slow hosts would compile for seconds at each start.
-        Other versions of Python ignore the bytecode.
+    cache: the path on a node at which the program keeps its bytecode; see `bytecode_cache`.
     """
     root = Path(__file__).resolve().parent
     sources = {
         f"{PACKAGE}/{path.relative_to(root).as_posix()}": path.read_bytes()
         for path in root.rglob("*.py")
     }
-    sources["__main__.py"] = _MAIN.encode()
-
-    if compiled_for:
-        for name, source in list(sources.items()):
-            code = compile(source, f"{compiled_for}/{name}", "exec", dont_inherit=True, optimize=0)
-            header = MAGIC_NUMBER + _CHECKED_BY_HASH + source_hash(source)
-            sources[f"{name}c"] = header + marshal.dumps(code)
+    prelude = _USE_CACHE.format(cache=cache) if cache else ""
+    sources["__main__.py"] = (prelude + _MAIN).encode()
 
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_STORED) as archive:

@@ -11,7 +11,6 @@ import subprocess
 import sys
 import time
 import zipfile
-import zipimport
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -434,18 +433,6 @@ def test_a_full_disk_stops_the_node_and_loses_no_acknowledged_write(tmp_path: Pa
         assert [int(value.split()[0]) for value in values] == acknowledged
     finally:
         alone.close()
-
-
-@pytest.mark.parametrize(("magic", "suffix"), [(bundle.MAGIC_NUMBER, ".pyc"), (b"XX\r\n", ".py")])
-@pytest.mark.thorough
-def test_only_the_same_python_uses_the_bytecode(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, magic: bytes, suffix: str
-) -> None:
-    monkeypatch.setattr(bundle, "MAGIC_NUMBER", magic)
-    packed = tmp_path / bundle.NAME
-    packed.write_bytes(bundle.build(str(packed)))
-    importer = zipimport.zipimporter(f"{packed}/{bundle.PACKAGE}")
-    assert importer.get_filename("main").endswith(suffix)
 
 
 def test_the_zipapp_is_reproducible_and_contains_only_the_node() -> None:
