@@ -230,7 +230,7 @@ style: install
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports
 
-lint-scripts:
+lint-scripts: install
 	.ci/lint
 
 types: install
