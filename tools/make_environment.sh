@@ -78,7 +78,8 @@ fi
 began=$(date +%s)
 if [ ! -e "$target" ]; then
     echo "environment: making $target with $version"
-    make_venv "$python" "$target"
+    # pyenv's links are in the home folder, where the tests' other users cannot follow them.
+    make_venv "$("$python" -c 'import os, sys; print(os.path.realpath(sys.executable))')" "$target"
 fi
 "$target/bin/python" -c '
 import tomllib
