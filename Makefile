@@ -323,7 +323,7 @@ databases: install
 
 test-packages: databases
 	$(BIN)/splitbrain doctor --fix --cluster replay
-	sh harness/cluster/install_packages.sh go-dqlite etcd-client
+	sh harness/cluster/install_packages.sh go-dqlite etcd-client iptables
 	sh vagrant/packages.sh
 
 DEFAULTS := $(DATABASES)/test_defaults_are_valid.py

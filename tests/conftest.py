@@ -20,6 +20,7 @@ from time_limit import TimeLimit
 
 from splitbrain.cluster.embedded import preflight, user_namespace
 from splitbrain.cluster.embedded.state import parent
+from splitbrain.cluster.packages import missing_here
 from splitbrain.cluster.programs import has_program
 
 pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts", "single_thread"]
@@ -109,6 +110,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if marked and (reason := obstacle()):
             for item in marked:
                 item.add_marker(pytest.mark.skip(reason=reason))
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    needed = [name for mark in item.iter_markers("packages") for name in mark.args]
+    if missing := missing_here(needed):
+        pytest.skip(f"apt-get install {' '.join(missing)}")
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

@@ -26,11 +26,13 @@ def shell(foreign, script):
     [(), pytest.param(("--cluster=embedded",), marks=pytest.mark.slow)],
     ids=["plain", "inside"],
 )
+@pytest.mark.packages("iptables")
 def test_on_embedded_hosts(tmp_path, options):
     check_messy_suite(tmp_path, *options)
 
 
 @pytest.mark.slow
+@pytest.mark.packages("iptables")
 def test_on_ssh_hosts(foreign, tmp_path):
     check_messy_suite(tmp_path, f"--cluster={foreign.file('messy', nodes={'n1': {}})}")
     assert foreign.remains() == {}

@@ -239,6 +239,7 @@ def clock_code(clock_daemon) -> str:
 
 
 @pytest.mark.thorough
+@pytest.mark.packages("redis-server")
 def test_drivers_reach_their_clusters_without_root_and_with_xdist(ordinary, leaves_nothing):
     (ordinary.home / "test_drivers.py").write_text(TESTS)
     session = ordinary.run_pytest("-q", "-n1", "--splitbrain-strict", "test_drivers.py")

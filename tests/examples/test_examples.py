@@ -81,6 +81,7 @@ def test_tickets(example):
 @pytest.mark.slow
 @pytest.mark.wheel
 @pytest.mark.embedded
+@pytest.mark.packages("etcd-client")
 def test_real_suites(example):
     # The upgrade would first build two releases of etcd.
     output = example("real_suites").run("pytest", "-k", "not upgraded").stdout

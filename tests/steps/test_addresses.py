@@ -32,6 +32,7 @@ from splitbrain.util.polling import tries
 
 NODE = "127.0.77.1"
 """Where the stand-in for a node is."""
+TCP_NOTSENT_LOWAT = 25  # some builds of Python lack its name
 LIMIT_S = 60
 
 
@@ -296,6 +297,7 @@ def test_a_moved_socket_keeps_its_options_and_its_place_in_a_selector(relayed, f
                 driver.setblocking(False)
                 driver.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 7)
                 driver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 5000)
+                driver.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 4096)
                 selector.register(driver, selectors.EVENT_WRITE)
                 assert any(driver.connect_ex((spell(host), port)) == 0 for _ in tries(LIMIT_S))
 
@@ -304,6 +306,7 @@ def test_a_moved_socket_keeps_its_options_and_its_place_in_a_selector(relayed, f
                 assert not os.get_blocking(driver.fileno())
                 assert driver.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 7
                 assert driver.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) == 10_000
+                assert driver.getsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT) == 4096
 
 
 @pytest.mark.linux
@@ -417,6 +420,7 @@ def test_the_simulator_has_only_peer_addresses(start):
     ids=["plain", "embedded"],
 )
 @pytest.mark.thorough(after=1)
+@pytest.mark.packages("redis-server")
 def test_real_drivers_reach_their_own_clusters(tmp_path, option, count):
     (tmp_path / "test_it.py").write_text(TESTS)
     command = (*ISOLATED, sys.executable, "-m", "pytest", "-q", "--splitbrain-strict", option)

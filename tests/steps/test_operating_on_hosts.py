@@ -12,7 +12,7 @@ from splitbrain import DaemonSpec, GuardWarning, RedisProtocol, StepError, Syste
 from splitbrain.cluster.ssh.control import CHANNELS
 from splitbrain.core.script import read_transcript
 
-pytestmark = pytest.mark.embedded
+pytestmark = [pytest.mark.embedded, pytest.mark.packages("redis-server")]
 
 
 class Single(System):
@@ -199,6 +199,7 @@ def test_armed_faults_and_signals(splitbrain):
 
 
 @pytest.mark.slow
+@pytest.mark.packages("etcd-client")
 def test_etcd_grows_from_one_member(splitbrain):
     def join(*members):
         peers = ",".join(f"{name}=http://{name}:2380" for name in members)

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain import DaemonSpec, Ok, RedisProtocol, StepError, System, UsageError
 
-pytestmark = pytest.mark.embedded
+pytestmark = [pytest.mark.embedded, pytest.mark.packages("redis-server")]
 
 CONFIG = "/etc/single.conf"
 PORT = 6379

@@ -38,6 +38,7 @@ def ask_etcd(cluster, node, path, **body):
 
 @pytest.mark.embedded
 @pytest.mark.thorough
+@pytest.mark.packages("etcd-client")
 def test_an_etcd_is_mirrored_to_another(splitbrain):
     with splitbrain.start(system=Mirrored, rate=10) as cluster:
         for nodes in cluster.roles.values():
@@ -99,6 +100,7 @@ class WithStandby(System):
 
 @pytest.mark.embedded
 @pytest.mark.thorough
+@pytest.mark.packages("redis-server")
 def test_a_standby_of_the_same_class_looks_up_its_source(splitbrain):
     redis = pytest.importorskip("redis")
     with splitbrain.start(system=WithStandby, rate=10) as cluster:
