@@ -38,7 +38,7 @@ fetch_python() { # VERSION FOLDER
     older=python3
     runs $older || older=/usr/bin/python3
     runs $older || fail "there is no Python; $advice"
-    echo "environment: fetching Python $1 from conda-forge into $2 (about 400 MB)"
+    echo "environment: fetching Python $1 from conda-forge into $2 (about 200 MB)"
     fetcher=$(mktemp -d)
     trap 'rm -rf "$fetcher"' EXIT
     make_venv $older "$fetcher"
