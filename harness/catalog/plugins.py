@@ -14,6 +14,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import is_harness_module
 from splitbrain.plugins.references import module_name_of, named_object, names_object
 from splitbrain.plugins.tracebacks import located_error
+from splitbrain.store.reading import is_file
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoints
@@ -125,7 +126,7 @@ def _list_defined_classes(module: ModuleType) -> list[str]:
 
 
 def _load_file(path: Path) -> ModuleType:
-    if not path.is_file():
+    if not is_file(path):
         raise UsageError(f"there is no file {path}")
     name = module_name_of(path)
     if name in sys.modules:

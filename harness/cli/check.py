@@ -370,20 +370,18 @@ def show(
 
 def _is_plain_file(path: Path) -> bool:
     """Return whether a path is a file other than the ZIP archive of a run."""
-    from splitbrain.store.reading import readable  # noqa: PLC0415
+    from splitbrain.store.reading import is_file  # noqa: PLC0415
     from splitbrain.store.run_archive import is_run_archive  # noqa: PLC0415
 
-    with readable(path):
-        return path.is_file() and not is_run_archive(path)
+    return is_file(path) and not is_run_archive(path)
 
 
 def _find_summary_file(store: Path, name: str | None) -> Path | None:
     """Return the summary of many runs that a name means, as a path or below the store, if any."""
-    from splitbrain.store.reading import readable  # noqa: PLC0415
+    from splitbrain.store.reading import is_file  # noqa: PLC0415
 
     path = Path(name or "")
-    with readable(path):
-        files = [candidate for candidate in (path, store / path) if candidate.is_file()]
+    files = [candidate for candidate in (path, store / path) if is_file(candidate)]
     return files[0] if files and files[0].match("seeds-*.json") else None
 
 

@@ -4,6 +4,7 @@ The sizes that a file declares are checked before it is decompressed, and each d
 decompressed once, however many rows hold it: 8 KB can expand to gigabytes.
 """
 
+import stat
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import chain
@@ -16,6 +17,7 @@ import numpy as np
 from splitbrain.core.errors import MalformedHistoryError, StoreError, UsageError
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, from_canonical, quoted, require_value
+from splitbrain.store.reading import readable
 from splitbrain.util.resource_limits import LimitError, memory_left
 
 if TYPE_CHECKING:
@@ -186,9 +188,9 @@ def require_file(path: Path, limit_bytes: int) -> Path:
 
     Raises: UsageError if there is no such file, MalformedHistoryError if it is too large.
     """
-    if not path.exists():
-        raise UsageError(f"there is no file {path}")
-    if not path.is_file():
+    with readable(path):
+        mode = path.stat().st_mode
+    if not stat.S_ISREG(mode):
         raise UsageError(f"{path} is not a file")
     if path.stat().st_size > limit_bytes:
         message = f"it has {path.stat().st_size} bytes, over the limit of {limit_bytes}"

@@ -36,6 +36,18 @@ def read_regular(path: Path, limit_bytes: int) -> bytes:
         return file.read(size)
 
 
+def is_file(path: Path) -> bool:
+    """Return whether there is a regular file. Raises: UsageError if that cannot be found out.
+
+    `Path.is_file` also says no for a file in a folder that the user may not enter.
+    """
+    with readable(path):
+        try:
+            return stat.S_ISREG(path.stat().st_mode)
+        except FileNotFoundError, NotADirectoryError, ValueError:  # the last: a name with a NUL
+            return False
+
+
 def open_regular(path: Path) -> BinaryIO:
     """Open a file for reading.
 

@@ -48,6 +48,7 @@ from splitbrain.store.log_file import TEXT_LIMIT_BYTES, StoredText, log_of, read
 from splitbrain.store.reading import (
     decode_json,
     is_cut,
+    is_file,
     named,
     read_json_file,
     read_regular,
@@ -387,9 +388,8 @@ def find_run(store: Path, name: str | None) -> Path:
 
 def _find_first_run(candidates: Iterable[Path]) -> Path | None:
     for candidate in candidates:
-        with readable(candidate):
-            if (candidate / "journal").is_file():
-                return candidate.resolve()
+        if is_file(candidate / "journal"):
+            return candidate.resolve()
     return None
 
 

@@ -179,6 +179,7 @@ def test_show_takes_a_history_file(files, capsys):
         (["check", "a", "b", "--model", "no-such"], "there is no model 'no-such'; there are regis"),
         (["check", "x" * 5000], "cannot be read: File name too long"),
         (["show", "x" * 5000], "cannot be read: File name too long"),
+        (["run", "--system", "x" * 5000 + ".py:Mine"], "cannot be read: File name too long"),
         (["run", "--schedule", "x" * 5000], "cannot be read: File name too long"),
         (["run", "--resolved", "x" * 5000], "cannot be read: File name too long"),
         (["check", "line\nbreak\x1b[31m"], "there is no file line\\nbreak\\x1b[31m"),
