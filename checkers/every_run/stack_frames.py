@@ -10,8 +10,6 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import groupby
 
-from splitbrain.symbols.rust_names import demangle_v0
-
 _PYTHON = re.compile(r'[\s|]+File "(?P<file>[^"]*)", line \d+,? in (?P<name>\S+)')
 """Matches `File "kv.py", line 7, in commit`."""
 _JAVA = re.compile(r"\s*at (?:[\w.@-]*/){0,2}(?P<name>[\w$.<>/]+) ?\((?P<file>[^)]*)\)")
@@ -146,6 +144,8 @@ def parse_logged_stack(line: str) -> tuple[str, ...]:
     If no frame is the program's own, return just the innermost frame. For any other line of a log,
     return an empty tuple.
     """
+    from splitbrain.symbols.rust_names import demangle_v0  # noqa: PLC0415 - few runs need it
+
     stack = []
     for text in line.partition(_LOGGED_STACK)[2].split(" < "):
         if frame := _LOGGED_FRAME.match(text):

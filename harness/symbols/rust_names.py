@@ -2,6 +2,8 @@
 
 import re
 
+import pycxxfilt
+
 _TYPE_ARGUMENTS = re.compile(r"(?:::|(?<=\w))<[^<>]*>")
 """Matches the innermost ones, as in `Log<u8>` and `apply::<u8>`."""
 
@@ -14,8 +16,6 @@ def demangle_v0(symbol: str) -> str | None:
     """
     if not symbol.startswith("_R"):
         return None
-    import pycxxfilt  # noqa: PLC0415 - every run imports this module, and few need it
-
     try:
         name: str | None = pycxxfilt.demangle(symbol.partition(".")[0])
     except ValueError:
