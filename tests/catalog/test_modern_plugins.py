@@ -44,7 +44,7 @@ class Lenient(Checker):
 
 class Pauses(Nemesis):
     def inject(self, testbed: Testbed, resolved: ResolvedFault) -> None:
-        return testbed.processes.pause(resolved.fault.id, resolved.nodes)
+        return testbed.daemons.pause(resolved.fault.id, resolved.nodes)
 '''
 
 

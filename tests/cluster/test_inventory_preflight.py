@@ -142,13 +142,13 @@ def test_controller_behind_a_node_address_is_reported(refusal, foreign):
 def test_all_problems_are_reported_together(refusal, foreign):
     first, second = foreign.cluster.host("n1"), foreign.cluster.host("n2")
     first.run(["mv", "/usr/bin/tar", "/usr/bin/tar.away"])
-    pythons = "cd /usr/bin; for p in python3 python3.[0-9]*; do mv $p away.$p; done"
+    pythons = "for p in $(ls /usr/bin/python3* /usr/local/bin/python3*); do mv $p $p.away; done"
     second.run(["sh", "-c", pythons])
     try:
         line = refusal("incomplete", nodes={"n1": {}, "n2": {}, "n3": {"user": '"powerless"'}})
     finally:
         first.run(["mv", "/usr/bin/tar.away", "/usr/bin/tar"])
-        back = "cd /usr/bin; for p in away.*; do mv $p ${p#away.}; done"
+        back = "for p in $(ls /usr/bin/*.away /usr/local/bin/*.away); do mv $p ${p%.away}; done"
         second.run(["sh", "-c", back])
     for part in ("n1: tar is missing (", "n2: /usr/bin/python3 is missing (", "n3: sudo asks"):
         assert part in line
