@@ -376,7 +376,7 @@ def test_lines_are_read_from_a_separate_file_on_the_node(tmp_path):
 
 
 def test_a_library_in_a_folder_below_the_program_is_not_its_own(tmp_path):
-    """So it is with the runtime of a compiler in /opt/gcc, and a daemon in /opt."""
+    """So it is if a compiler's runtime and the daemon are both below /opt."""
     library = compiled(
         tmp_path, "-DLIBRARY", "-shared", "-fPIC", source=COUNTER.with_name("loader.c")
     )
