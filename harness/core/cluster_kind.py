@@ -141,5 +141,8 @@ class ClusterKind:
 def examine_by(
     status: Callable[[], tuple[str, Sequence[tuple[str, str]]]],
 ) -> Callable[[str], Sequence[Examined]]:
-    """Return `ClusterKind.examine` for a kind with one row. status: its result and lacks."""
+    """Return `ClusterKind.examine` for a kind that has one row in `splitbrain doctor`.
+
+    status: returns the row's status, and each problem with the way to fix it.
+    """
     return lambda name: [(name, *status())]
