@@ -56,7 +56,16 @@ class Browser:
         self.driver.find_element("css selector", "body").send_keys(key)
 
     def text(self, selector: str) -> str:
-        return self.driver.find_element("css selector", selector).text
+        """Return the visible text of an element.
+
+        One script finds and reads it. With two requests, the page could replace it in between,
+        as its lists do one frame after a scroll.
+        """
+        return self.driver.execute_script(
+            "const element = document.querySelector(arguments[0]);"
+            "return element.checkVisibility() ? element.innerText : ''",
+            selector,
+        )
 
     def console_messages(self) -> list[str]:
         """Return the messages in the browser's log since the last call."""

@@ -77,7 +77,7 @@ def test_a_reader_finds_the_cause_in_a_worker(browser, tmp_path):
     assert browser.text(".failure code") == 'raise ConnectionError("no worker")'
     assert "FATAL no table" in browser.text(".own-error")
     assert "QUEUE=jbos" in browser.text("#daemons")
-    assert re.search(r"\d s n1 KeyError: <b>price</b>", browser.text("#last-lines"))
+    assert re.search(r"\d s\tn1\tKeyError: <b>price</b>", browser.text("#last-lines"))
     assert "huge pages" not in browser.text("#last-lines")
     heights = browser.run("return page.steps.all.map(({element}) => element.offsetHeight)")
     assert 0 < min(heights) <= max(heights) < 200
