@@ -144,11 +144,11 @@ def parse_logged_stack(line: str) -> tuple[str, ...]:
     If no frame is the program's own, return just the innermost frame. For any other line of a log,
     return an empty tuple.
     """
-    from splitbrain.symbols.rust_names import demangle_v0  # noqa: PLC0415 - few runs need it
-
     stack = []
     for text in line.partition(_LOGGED_STACK)[2].split(" < "):
         if frame := _LOGGED_FRAME.match(text):
+            from splitbrain.symbols.rust_names import demangle_v0  # noqa: PLC0415 - rarely needed
+
             # Compilers name their copies of a function as in commit.part.0 or commit.cold.
             symbol = frame["name"].partition(".")[0]
             name = demangle_v0(symbol) or _demangle(_RUST_SYMBOL.sub("_ZN", symbol))

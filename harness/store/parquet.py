@@ -189,11 +189,11 @@ def require_file(path: Path, limit_bytes: int) -> Path:
     Raises: UsageError if there is no such file, MalformedHistoryError if it is too large.
     """
     with readable(path):
-        mode = path.stat().st_mode
-    if not stat.S_ISREG(mode):
+        status = path.stat()
+    if not stat.S_ISREG(status.st_mode):
         raise UsageError(f"{path} is not a file")
-    if path.stat().st_size > limit_bytes:
-        message = f"it has {path.stat().st_size} bytes, over the limit of {limit_bytes}"
+    if status.st_size > limit_bytes:
+        message = f"it has {status.st_size} bytes, over the limit of {limit_bytes}"
         raise MalformedHistoryError(message, path=path)
     return path
 
