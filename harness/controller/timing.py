@@ -23,7 +23,8 @@ from splitbrain.controller.evidence.stall_detector import (
     detecting_pauses,
 )
 from splitbrain.controller.experiment import Experiment
-from splitbrain.controller.faults.scheduler import LeaderQueries, Scheduler, VirtualScheduler
+from splitbrain.controller.faults.leader_queries import LeaderQueries
+from splitbrain.controller.faults.scheduler import Scheduler, VirtualScheduler
 from splitbrain.controller.hosts import Specs
 from splitbrain.core.client import ClientFactory, with_addresses
 from splitbrain.core.cluster import collect_daemon_specs

@@ -3,7 +3,6 @@
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -13,7 +12,7 @@ import pytest
 from splitbrain.controller.faults import fault_scheduler
 from splitbrain.controller.faults.conditions import BackgroundWatch, FileWatch, JournalWatch, Watch
 from splitbrain.controller.faults.fault_scheduler import HEAL_ATTEMPTS, PATIENCE_S
-from splitbrain.controller.faults.scheduler import LeaderQueries, Scheduler
+from splitbrain.controller.faults.scheduler import Scheduler
 from splitbrain.core import fault_targets as targets
 from splitbrain.core.errors import (
     HarnessError,
@@ -808,12 +807,11 @@ def test_a_pending_query_for_the_leader_delays_nothing(stage: Stage):
     assert ResolvedFault.from_value(event.resolved).nodes == ("n2",)
 
 
-def test_an_earlier_error_in_finding_the_leader_does_not_miss_a_later_fault():
-    queries = LeaderQueries(lambda: ("n2",))
-    earlier: Future[tuple[str, ...]] = Future()
-    earlier.set_exception(OSError("n1 was down"))
-    queries._pending.add(earlier)
-    wait_for(lambda: queries() == ("n2",))
+def test_a_slow_query_for_the_leader_aims_the_fault(stage: Stage, monkeypatch):
+    monkeypatch.setattr("splitbrain.controller.faults.leader_queries.ANSWER_S", 0)
+    stage.primaries = lambda: time.sleep(0.01) or ("n2",)
+    stage.start(kill("on-leader", target="leader"))
+    stage.wait_for("on-leader", "active")
 
 
 def test_a_failed_query_for_the_leader_misses_the_fault(stage: Stage):

@@ -10,21 +10,19 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import FIRST_COMPLETED, Future, wait
+from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 
 from splitbrain.controller.background import in_background
 from splitbrain.controller.clients.wake_up import WakeUp
 from splitbrain.controller.faults.fault_scheduler import POLL_S, RETRY_S, ActiveSchedule
+from splitbrain.controller.faults.leader_queries import LeaderQueries
 from splitbrain.core.fault import When
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 
 logger = logging.getLogger(__name__)
 
-ANSWER_S = 0.5
-"""How long to wait for an answer to a query for the leaders."""
-MAX_PENDING_QUERIES = 4
 IDLE_S = 0.2
 """The pause between two calls of `periodic_work`, whose tasks are due only every few seconds."""
 
@@ -34,40 +32,6 @@ VIRTUAL_POLL_S = 0.002
 VIRTUAL_MAX_PAUSE_S = 1.0
 """The longest pause between calls of `advance` while no fault waits for a condition. A fault with a
 fixed time still starts exactly on time."""
-
-
-@dataclass(slots=True)
-class LeaderQueries:
-    """Queries a system for its leaders without waiting for nodes that are paused or slow.
-
-    Each call sends a new query, while earlier ones may still be pending: a paused node blocks a
-    query until its timeout, while a later query finds the leader that was elected since.
-    """
-
-    query: Callable[[], tuple[str, ...]]
-    """The system's own query for its leaders."""
-    _pending: set[Future[tuple[str, ...]]] = field(default_factory=set)
-
-    def __call__(self) -> tuple[str, ...]:
-        """Return the current leaders, or none if no answer names one in time.
-
-        Raises: whatever the query itself raises.
-        """
-        self._pending = {query for query in self._pending if not query.done()}
-        if len(self._pending) < MAX_PENDING_QUERIES:
-            self._pending.add(in_background(self.query, "leader query"))
-
-        pending = self._pending
-        deadline_s = time.monotonic() + ANSWER_S
-        while pending:
-            timeout_s = max(0.0, deadline_s - time.monotonic())
-            answered, pending = wait(pending, timeout_s, FIRST_COMPLETED)
-            if not answered:
-                break
-            for query in answered:
-                if leaders := query.result():
-                    return leaders
-        return ()
 
 
 @dataclass(slots=True)
