@@ -18,7 +18,7 @@ import msgspec
 from splitbrain import catalog
 from splitbrain.cli.keywords import check_keywords, options_by_name
 from splitbrain.cli.output import Collected
-from splitbrain.cli.project_system import with_project_system
+from splitbrain.cli.project_settings import with_project_settings
 from splitbrain.cli.request import Request
 from splitbrain.cli.run import RunRequest, run
 from splitbrain.cluster.embedded.network_namespace import is_program_private
@@ -49,7 +49,8 @@ def run_with(
     test: pytest's id of the calling test.
     Raises: UsageError for arguments that cannot be used, HarnessError when there is no result.
     """
-    with _making_request(RunRequest, run, arguments, folders, test) as request:
+    has_steps = steps_folder is not None
+    with _making_request(RunRequest, run, arguments, folders, test, has_steps=has_steps) as request:
         return _call_for(request.find_cluster(), partial(_perform, request, steps_folder))
 
 
@@ -99,9 +100,13 @@ def _making_request[SomeRequest: Request](
     arguments: Mapping[str, object],
     folders: Sequence[Path],
     test: str,
+    *,
+    has_steps: bool = False,
 ) -> Iterator[SomeRequest]:
     """Yield the request for some keywords. Its names of objects are valid until the block ends."""
-    arguments = with_project_system(str(command.name), options_by_name(command), arguments, folders)
+    arguments = with_project_settings(
+        str(command.name), options_by_name(command), arguments, folders, has_steps=has_steps
+    )
     with passing() as name_of:
         values, given = check_keywords(command, arguments, name_of)
         yield kind.from_values(command, values | {"as_json": True}, given=given, test=test)

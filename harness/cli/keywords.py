@@ -1,7 +1,7 @@
 """Makes a request of the keyword arguments with which Python code calls `run` or `hunt`.
 
 Each keyword is an option of the command, whose type checks the value exactly like a typed one.
-Environment variables do not apply: they must not change what a test runs. `project_system.py`
+Environment variables do not apply: they must not change what a test runs. `project_settings.py`
 decides which entries of the settings file do.
 """
 

@@ -161,9 +161,9 @@ def use_file(context: click.Context, folder: Path) -> None:
 
     # A setting at the top level may belong to either command, one in a table only to that command.
     all_names = [name for options in options_by_command.values() for name in options]
-    _require_known(file, top_level, [*all_names, STRICT])
+    require_known(file, top_level, [*all_names, STRICT])
     for command, table in tables.items():
-        _require_known(f"{file} [{command}]", table, options_by_command[command])
+        require_known(f"{file} [{command}]", table, options_by_command[command])
 
     only_store = _to_click_defaults(top_level, {"store": options_by_command["run"]["store"]})
     defaults_by_command = dict.fromkeys(group.commands, only_store)
@@ -203,7 +203,8 @@ def find_sources(context: click.Context) -> dict[str, str]:
     }
 
 
-def _require_known(file: str, settings: Iterable[str], known: Collection[str]) -> None:
+def require_known(file: str, settings: Iterable[str], known: Collection[str]) -> None:
+    """Refuse a setting whose name is not among the known ones."""
     for name in settings:
         if name not in known:
             raise UsageError(f"{file}: there is no setting {name!r}; {did_you_mean(name, known)}")

@@ -13,7 +13,7 @@ from splitbrain import Objectives
 from splitbrain.cli import main
 from splitbrain.cli.keywords import options_by_name
 from splitbrain.cli.options import _read_objectives
-from splitbrain.cli.project_system import with_project_system
+from splitbrain.cli.project_settings import with_project_settings
 from splitbrain.cli.run import RunRequest, _command_to_repeat
 from splitbrain.core.errors import UsageError
 
@@ -69,7 +69,7 @@ def test_the_objectives_of_a_test_add_to_those_of_the_file(folder):
     options = options_by_name(main.commands.commands["run"])
 
     def merge(objectives):
-        return with_project_system("run", options, {"objectives": objectives}, [])["objectives"]
+        return with_project_settings("run", options, {"objectives": objectives}, [])["objectives"]
 
     assert merge(Objectives(p99_ms=5)) == {"max_failed": 0, "p99_ms": 5}
     with pytest.raises(UsageError, match="for read cannot be added"):
