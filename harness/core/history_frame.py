@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import numpy as np
 
 from splitbrain.core.errors import MalformedHistoryError
-from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.operation import Operation, Outcome, tidy_word
 from splitbrain.core.value import quoted, require_value
 
 if TYPE_CHECKING:
@@ -113,7 +113,7 @@ def _validate_cell(name: str, cell: Any, *, is_float: bool) -> Any:  # noqa: ANN
         raise ValueError(f"{shown} {type_error}")
     if needs_integer and cell not in _INT64:
         raise ValueError(f"{shown} has more than 64 bits")
-    if name == "outcome" and cell not in {*Outcome}:
+    if name == "outcome" and tidy_word(str(cell)) not in {*Outcome}:
         raise ValueError(f"{shown} is not an outcome: use ok, fail or info")
 
     try:
@@ -124,7 +124,7 @@ def _validate_cell(name: str, cell: Any, *, is_float: bool) -> Any:  # noqa: ANN
 
 
 def _build_operation(fields: dict[str, Any]) -> Operation:
-    fields["outcome"] = Outcome(fields["outcome"])
+    fields["outcome"] = Outcome(tidy_word(fields["outcome"]))
     if fields.get("session") is None:
         fields["session"] = fields["process"]
     fields["start_ns"] = fields.get("start_ns") or 0

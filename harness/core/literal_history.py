@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.history import History
-from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.operation import Operation, Outcome, tidy_word
 from splitbrain.core.value import require_value
 
 
@@ -41,7 +41,8 @@ def op(
     ended, and takes a second. process: by default the first one that is free at that time.
     Raises: UsageError for an unknown outcome, a value that is not JSON, or an end before the start.
     """
-    if outcome not in [*Outcome]:
+    word = tidy_word(str(outcome))
+    if word not in [*Outcome]:
         raise UsageError(f"op({f!r}): the outcome is 'ok', 'fail' or 'info', not {outcome!r}")
     if during is not None and not 0 <= during[0] < during[1] < math.inf:
         raise UsageError(f"op({f!r}): `during` is a start and a later end, such as (0, 2)")
@@ -54,7 +55,7 @@ def op(
             key=require_value(key),
             argument=require_value(argument),
             result=require_value(result),
-            outcome=Outcome(outcome),
+            outcome=Outcome(word),
             applied=applied,
             version=version,
             node=node,

@@ -26,6 +26,11 @@ class Outcome(StrEnum):
     INFO = "info"
 
 
+def tidy_word(text: str) -> str:
+    """Return an outcome, or the type of an event, in lower case and without blanks around it."""
+    return text.strip().lower()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
     """An invocation with its completion.

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
+from splitbrain.core.operation import tidy_word
 from splitbrain.core.value import Value, quoted_value
 from splitbrain.formats.field_names import STANDARD_FIELDS, ReaderState
 from splitbrain.formats.lines import raise_malformed
@@ -25,6 +26,9 @@ class EventType(StrEnum):
     OK = "ok"
     FAIL = "fail"
     INFO = "info"
+
+
+_TIDY_TYPES = frozenset(mark + kind for kind in EventType for mark in ("", ":"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,13 +62,25 @@ class Event:
     """The fields in the file that have no meaning here."""
 
 
+def normalize_type_field(fields: Mapping[str, Value]) -> Mapping[str, Value]:
+    """Return an event's fields with a type such as "INVOKE" or ":Ok" in its usual spelling.
+
+    Call it first: how the other fields are read depends on the type.
+    """
+    text = fields.get("type")
+    if not isinstance(text, str) or text in _TIDY_TYPES or tidy_word(text) not in _TIDY_TYPES:
+        return fields
+    return {**fields, "type": tidy_word(text)}
+
+
 def parse_event_type(text: Value, path: Path, line: int) -> EventType:
     """Return the type of an event."""
-    if str(text) not in {*EventType}:
+    word = tidy_word(str(text))
+    if word not in {*EventType}:
         raise_malformed(
             f"unknown event type {quoted_value(text)}: use invoke, ok, fail or info", path, line
         )
-    return EventType(str(text))
+    return EventType(word)
 
 
 def require_int64(value: Value, what: str, path: Path, line: int) -> int:

@@ -21,7 +21,7 @@ _ETCD = rb'\{\s*"ClientId"\s*:(?![^{}]*\{[^{}]*"Op")'
 # Matches a history of the checker dbcop: nested arrays of transactions that name a "variable".
 _DBCOP = rb'(?s)(?:\{.*?"data"\s*:\s*)?\[[\s\[\],]*\{\s*"(?:events|committed)".*?"variable"'
 _FIELD = re.compile(rb'"([^"\\]{1,40})"\s*:')
-_INVOCATION = re.compile(rb'"type"\s*:\s*":?invoke"')
+_INVOCATION = re.compile(rb'"type"\s*:\s*"(?:\s|\\[tnr])*:?(?i:invoke)(?:\s|\\[tnr])*"')
 
 _JEPSEN_HISTORIES = ("history.edn", "history.txt", "jepsen.log")
 _JEPSEN_STORES = ("test.jepsen", "test.fressian")
@@ -168,7 +168,8 @@ def _detect_line_format(text: str) -> Format | None:
     from splitbrain.formats.readers.awdit import MICRO_OPERATION, PLUME  # noqa: PLC0415
     from splitbrain.formats.readers.jepsen_log import OPERATION  # noqa: PLC0415
 
-    if _LOGGED.search(text) or OPERATION.match(text.encode()):
+    # An event of EDN may have the type :INFO, and mention Jepsen.
+    if (_LOGGED.search(text) and not _EDN.match(text)) or OPERATION.match(text.encode()):
         return known.JEPSEN_LOG
     if MICRO_OPERATION.fullmatch(text):
         return known.AWDIT

@@ -39,6 +39,7 @@ from splitbrain.core.columns import (
 )
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history import OK_CODE, OPEN, OUTCOMES, History
+from splitbrain.core.operation import tidy_word
 from splitbrain.core.value import Value, canonical, from_canonical, quoted, require_value
 
 _JSON_MARK = {b"splitbrain": b"json"}
@@ -266,9 +267,10 @@ class _Reader:
     def outcomes(self) -> NDArray[np.int8]:
         """Return the outcomes as codes."""
         column = self.texts("outcome", is_needed=True)
-        outcome_texts = [canonical(outcome.value) for outcome in OUTCOMES]
+        outcome_words = [outcome.value for outcome in OUTCOMES]
+        words = [tidy_word(str(from_canonical(text))) for text in column.dictionary]
         for code, text in enumerate(column.dictionary):
-            if text not in outcome_texts:
+            if words[code] not in outcome_words:
                 row = np.flatnonzero(column.items == code)
                 if len(row):
                     self._refuse(
@@ -277,9 +279,7 @@ class _Reader:
 
         # The dictionary may still hold texts that are not outcomes. No row uses them, as checked
         # above, so they can get any code.
-        codes_by_text = [
-            outcome_texts.index(text) if text in outcome_texts else 0 for text in column.dictionary
-        ]
+        codes_by_text = [outcome_words.index(it) if it in outcome_words else 0 for it in words]
         return np.array(codes_by_text, np.int8)[column.items]
 
     def values(self, name: str) -> Column:

@@ -70,7 +70,7 @@ def test_what_may_be_left_out_has_its_usual_value():
         ({"process": [2**70, 1]}, "'process', row 0: 1180591620717411303424 has more than 64"),
         ({"f": [1, 2]}, "'f', row 0: 1 is not a string"),
         ({"f": [None, "read"]}, "'f', row 0: the cell is empty"),
-        ({"outcome": ["ok", "ok\n"]}, "'outcome', row 1: 'ok\\n' is not an outcome"),
+        ({"outcome": ["ok", "okay\n"]}, "'outcome', row 1: 'okay\\n' is not an outcome"),
         ({"applied": [1, 1]}, "'applied', row 0: 1 is neither true nor false"),
         ({"key": [object(), 1]}, "'key', row 0: object is not null"),
         ({"invoke_index": [0, 0]}, "two events share its index"),

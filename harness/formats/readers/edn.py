@@ -31,7 +31,7 @@ from splitbrain.formats.edn_value import (
     read_edn,
     to_plain_name,
 )
-from splitbrain.formats.event import NEMESIS, Event, build_event
+from splitbrain.formats.event import NEMESIS, Event, build_event, normalize_type_field
 from splitbrain.formats.field_names import STANDARD_FIELDS, ReaderState
 from splitbrain.formats.lines import DEPTH_LIMIT, lines, raise_malformed, require_shallow
 from splitbrain.formats.transactions import normalize_transaction_fields
@@ -370,7 +370,7 @@ def build_edn_event(
         )
     normalized = {
         name: to_plain_name(value) if name in _NAMES else value
-        for name, value in normalize_transaction_fields(fields).items()
+        for name, value in normalize_transaction_fields(normalize_type_field(fields)).items()
     }
     if "applied" in normalized:
         normalized["applied"] = normalized["applied"] is not False

@@ -19,10 +19,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from splitbrain.core.operation import tidy_word
 from splitbrain.core.value import Value
 from splitbrain.formats.edn_value import TUPLE, to_plain_name
-from splitbrain.formats.event import NEMESIS, Event
-from splitbrain.formats.event_table import EVENT_TYPE_CODES, Events, EventTable
+from splitbrain.formats.event import NEMESIS, Event, EventType
+from splitbrain.formats.event_table import Events, EventTable
 from splitbrain.formats.field_names import STANDARD_FIELDS, ReaderState
 from splitbrain.formats.header import COMMENT
 from splitbrain.formats.lines import blocks
@@ -50,9 +51,6 @@ _TRUE_BY_DEFAULT = ("has_value", "applied")
 _LIST_SEPARATOR = re.compile(rb"\[\d+( |, ?)\d")
 """Captures what the EDN file has between two integers of a vector, as in [1 2] or [1, 2]."""
 
-_TYPE_BY_SPELLING = {f":{name}": name for name in EVENT_TYPE_CODES} | {
-    f'"{name}"': name for name in EVENT_TYPE_CODES
-}
 _NEMESIS_SPELLINGS = (f":{NEMESIS}", f'"{NEMESIS}"')
 
 
@@ -262,7 +260,7 @@ class _Reader:
 
     def _convert_field(self, name: str, texts: Sequence[str]) -> Iterable[object]:
         if name == "type":
-            return map(_TYPE_BY_SPELLING.__getitem__, texts)
+            return _convert_distinct(texts, _parse_type)
         if name == "applied":
             return _convert_distinct(texts, lambda text: text != "false")
         if name == "process":
@@ -295,6 +293,11 @@ def _convert_distinct[T](texts: Sequence[str], convert: Callable[[str], T]) -> I
     """Convert strings that mostly repeat, each distinct one once."""
     converted = {text: convert(text) for text in set(texts)}
     return map(converted.__getitem__, texts)
+
+
+def _parse_type(text: str) -> str:
+    """Return the type of an event. Raises: ValueError if there is no such type."""
+    return EventType(tidy_word(str(to_plain_name(parse_plain_value(text))))).value
 
 
 def _parse_integers(texts: Sequence[str]) -> Iterable[int | None]:

@@ -27,7 +27,7 @@ from splitbrain.formats.similar_lines import SimilarLines
 from splitbrain.formats.transactions import normalize_transaction_fields
 
 _PROCESS = rb"(?:-?\d+|:[\w-]+)"
-_TYPE = rb"(?:invoke|ok|fail|info)"
+_TYPE = rb"(?i:invoke|ok|fail|info)"
 _LOGGER = rb"[^\n]*?\bjepsen\.(?:util|print)\b(?::\d+)?[\]):]*(?:[ \t]+-)?[ \t]+"
 """Matches the beginning of a log line, up to its message."""
 
@@ -35,7 +35,9 @@ _LOGGER = rb"[^\n]*?\bjepsen\.(?:util|print)\b(?::\d+)?[\]):]*(?:[ \t]+-)?[ \t]+
 _AFTER_LOGGED_PROCESS = rb"[ \t]+(?::|" + _TYPE + rb"[ \t])"
 _TAB_AND_KEYWORD = rb"\t[ \t]*:"
 _SPACES_AND_TYPE = rb" +:" + _TYPE + rb"[ \t]"
-_THREE_BARE_COLUMNS = rb"\t" + _TYPE + rb"\t[^\t\n]*\t[^\t\n]*$"
+_LEVEL_AND_MESSAGE = rb"I(?i:nfo) *\t(?![ \w-]+\t *(?:nil\b|true\b|false\b|[^ A-Za-z]))"
+"""Matches INFO as the level of a log line: no name of an operation and no value follow it."""
+_THREE_BARE_COLUMNS = rb"\t *(?!" + _LEVEL_AND_MESSAGE + rb")" + _TYPE + rb" *\t[^\t\n]*\t[^\t\n]*$"
 _AFTER_BARE_PROCESS = b"(?:%b|%b|%b)" % (_TAB_AND_KEYWORD, _SPACES_AND_TYPE, _THREE_BARE_COLUMNS)
 
 _LOGGED_LINE = _LOGGER + rb"(?P<logged>" + _PROCESS + _AFTER_LOGGED_PROCESS + rb"[^\n]*)"

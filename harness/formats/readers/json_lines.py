@@ -25,7 +25,7 @@ import msgspec
 
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value, quoted, quoted_value, require_value
-from splitbrain.formats.event import Event, build_event
+from splitbrain.formats.event import Event, build_event, normalize_type_field
 from splitbrain.formats.event_table import EventTable
 from splitbrain.formats.field_names import (
     F_NAMES,
@@ -61,9 +61,8 @@ def json_events(path: Path, reader_state: ReaderState | None = None) -> Iterator
 
 def parse_json_event(text: str, path: Path, line: int, reader_state: ReaderState) -> Event | None:
     """Return the event that a JSON object describes, None for one of the nemesis."""
-    fields = normalize_transaction_fields(
-        normalize_field_names(json_object(text, path, line), reader_state)
-    )
+    fields = normalize_type_field(json_object(text, path, line))
+    fields = normalize_transaction_fields(normalize_field_names(fields, reader_state))
     return build_event(fields, path, line, reader_state)
 
 
