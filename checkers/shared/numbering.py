@@ -31,6 +31,7 @@ from splitbrain.core.columns import (
     Integers,
     RaggedColumn,
 )
+from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.value import Value, canonical
 
 _INT64 = np.iinfo(np.int64)
@@ -182,7 +183,8 @@ def _factorize(items: Integers) -> tuple[Integers, int]:
         in_order_of_appearance = np.argsort(first_indexes)
         rank_of_appearance = np.argsort(in_order_of_appearance)  # inverts the permutation
         return rank_of_appearance[distinct_index_by_item], len(first_indexes)
-    import pandas as pd  # noqa: PLC0415 - heavy, and only sparse values need its hash table
+    with using_real_dates():
+        import pandas as pd  # noqa: PLC0415 - heavy, and only sparse values need its hash table
 
     codes, uniques = pd.factorize(items)
     return codes, len(uniques)

@@ -19,6 +19,7 @@ from splitbrain.core.builds import Build
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_kinds, listed_names
 from splitbrain.core.objectives import add_objective_values, parse_objectives
+from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.roles import split_aim
 from splitbrain.core.run import LIMITS, Plan
 from splitbrain.core.value import Value, require_value
@@ -160,7 +161,8 @@ def seconds_of(text: str) -> float:
     if parts and not _DURATION_PART.sub("", text):
         return round(math.fsum(float(number) * _SECONDS[unit] for number, unit in parts), 6)
 
-    import pandas as pd  # noqa: PLC0415 - heavy, and only for rare forms such as PT3M or 00:03:00
+    with using_real_dates():
+        import pandas as pd  # noqa: PLC0415 - heavy, and only for rare forms such as PT3M or 00:03:00
 
     try:
         return float(pd.Timedelta(text).total_seconds())

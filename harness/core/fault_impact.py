@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife, fault_lives, sort_by_beginning
 from splitbrain.core.load_meter import LoadMeter, Period
+from splitbrain.core.real_dates import using_real_dates
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -124,7 +125,8 @@ def clip_windows(faults: Sequence[FaultLife], load: Period) -> list[tuple[FaultL
 
 def build_impact_frame(impacts: Sequence[FaultImpact]) -> pd.DataFrame:
     """Return a frame with one row for each fault and period."""
-    import pandas as pd  # noqa: PLC0415 - slow to import
+    with using_real_dates():
+        import pandas as pd  # noqa: PLC0415 - slow to import
 
     rows = [
         [impact.fault.id, impact.fault.kind, impact.fault.nodes, period, *asdict(figures).values()]

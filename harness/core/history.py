@@ -40,6 +40,7 @@ from splitbrain.core.columns import (
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history_frame import operations_of
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.value import Value, from_canonical, quoted
 
 if TYPE_CHECKING:
@@ -207,7 +208,8 @@ class History:
 
         Values are Python objects; integers with gaps are nullable `Int64`, never floats.
         """
-        import pandas as pd  # noqa: PLC0415 - slow to import, and rarely needed
+        with using_real_dates():
+            import pandas as pd  # noqa: PLC0415 - slow to import, and rarely needed
 
         def nullable(column: IntegerColumn) -> pd.arrays.IntegerArray:
             return pd.arrays.IntegerArray(column.items.copy(), ~column.present)

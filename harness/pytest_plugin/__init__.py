@@ -31,6 +31,7 @@ from splitbrain.pytest_plugin.cluster_option import (
     define_short_option,
     find_cluster_before_conftests,
 )
+from splitbrain.pytest_plugin.frozen_time import exempt_from_freezing
 from splitbrain.pytest_plugin.imports import exempt_from_rewriting, tune_for_first_run
 from splitbrain.pytest_plugin.outcome import OutcomeHooks
 from splitbrain.pytest_plugin.page_notes import OutputPlugin
@@ -287,6 +288,7 @@ def _make_runner(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, seed: int
 ) -> Runner:
     """Return a runner for the test, class, module or session that a fixture belongs to."""
+    exempt_from_freezing()
     config = request.config
     config.stash[guards.HOOKS].enable()
     store = find_chosen_store(config, config.option)

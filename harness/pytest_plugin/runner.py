@@ -16,6 +16,7 @@ import pytest
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, choose_exit_code
+from splitbrain.pytest_plugin.frozen_time import exempt_from_freezing
 from splitbrain.pytest_plugin.guards import defer_guards, raise_deferred_guards
 from splitbrain.pytest_plugin.recording import Recording
 from splitbrain.pytest_plugin.results import USUAL_WIDTH, Checked, Hunted
@@ -114,6 +115,7 @@ class Runner:
         """
         from splitbrain.plugins.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
 
+        exempt_from_freezing()  # the test may have imported freezegun only just now
         with (
             deferring_signal_errors(),
             self.unfinished.running(),

@@ -2,7 +2,7 @@
 
 docs/guides/histories.md lists the type of each column. Arrays go straight to and from Arrow's
 memory: its own conversions import pandas on first use, which takes longer than reading or writing
-most histories.
+most histories, and can crash a test that has replaced `datetime`.
 
     column               holds                               in Arrow
     IntegerColumn        integers                            int64
@@ -19,6 +19,7 @@ index -1 for null instead. For example:
 """
 
 from dataclasses import replace
+from io import BytesIO
 from typing import Any, NoReturn
 
 import msgspec
@@ -40,14 +41,11 @@ from splitbrain.core.columns import (
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history import OK_CODE, OPEN, OUTCOMES, History
 from splitbrain.core.operation import tidy_word
+from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.value import Value, canonical, from_canonical, quoted, require_value
 
 _JSON_MARK = {b"splitbrain": b"json"}
 """The metadata of a field whose strings are encoded JSON rather than plain text."""
-_MOST_COPIED_CHARACTERS = 4_000_000
-"""If strings have more characters than this in total, Arrow converts them. That imports pandas, but
-needs no copy of the strings. Our own conversion copies them all, which at this size may take more
-memory than the import."""
 
 
 def to_arrow(history: History) -> pa.Table:
@@ -103,12 +101,11 @@ def _buffer(items: NDArray[Any]) -> Any:  # noqa: ANN401
 
 
 def _make_string_array(texts: list[str]) -> Any:  # noqa: ANN401
-    if sum(map(len, texts)) > _MOST_COPIED_CHARACTERS:
-        return pa.array(texts, pa.string())
-    encoded = [text.encode() for text in texts]
-    offsets = np.cumsum([0, *map(len, encoded)], dtype=np.int32)
+    content = BytesIO()  # filled one by one, so that there is never a second copy of all texts
+    lengths = np.fromiter((content.write(text.encode()) for text in texts), np.int64, len(texts))
+    offsets = _array(lengths_to_offsets(lengths)).cast(pa.int32())  # raises beyond 2 GB
     return pa.StringArray.from_buffers(
-        len(texts), _buffer(offsets), pa.py_buffer(b"".join(encoded))
+        len(texts), offsets.buffers()[1], pa.py_buffer(content.getvalue())
     )
 
 
@@ -372,7 +369,8 @@ class _Reader:
         return CodedColumn(codes, tuple(dictionary))
 
     def _read_objects(self, name: str) -> Column:
-        items = self._get_array(name).to_pylist()
+        with using_real_dates():
+            items = self._get_array(name).to_pylist()
         rows: list[Value] = []
         for row, item in enumerate(items):
             try:
@@ -403,6 +401,8 @@ class _Reader:
         column = self._table.column(name)
         if column.num_chunks == 1:  # combining would copy it
             return column.chunk(0)
+        if column.num_chunks == 0:  # combining would import pandas
+            return pa.nulls(0, column.type)
         return column.unify_dictionaries().combine_chunks()
 
     def _require_all(self, name: str, present: NDArray[np.bool_]) -> None:

@@ -16,6 +16,7 @@ import numpy as np
 
 from splitbrain.core.errors import MalformedHistoryError, StoreError, UsageError
 from splitbrain.core.history import History
+from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.value import Value, from_canonical, quoted, require_value
 from splitbrain.store.reading import readable
 from splitbrain.util.resource_limits import LimitError, memory_left
@@ -101,6 +102,7 @@ def unknown_values(path: Path) -> list[dict[str, Value]]:
         table = file.read(["invoke_index", *_list_unknown_columns(file)], use_threads=False)
         table.validate(full=True)
         require_unfoldable(table, path, 0)
+    with _read_errors(path), using_real_dates():
         rows = sorted(table.to_pylist(), key=lambda row: row["invoke_index"])
     return [from_canonical(msgspec.json.encode(row, enc_hook=str).decode()) for row in rows]  # type: ignore[misc]
 

@@ -14,10 +14,10 @@ import fcntl
 import io
 import os
 import secrets
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -341,7 +341,7 @@ def family_of(store: Path, plan: Plan) -> Path:
 
 def now_for_names() -> str:
     """Return the current time in the format used in file names."""
-    return datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
+    return time.strftime("%Y%m%dT%H%M%S", time.gmtime())  # a test may have replaced `datetime`
 
 
 @contextmanager
