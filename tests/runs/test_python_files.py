@@ -1,11 +1,15 @@
 """What hosts get for a daemon in a virtual environment."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
-from splitbrain import DaemonSpec
-from splitbrain.runs.preparation.python_files import find_python_mounts
+from splitbrain import DaemonSpec, System
+from splitbrain.core.run import Plan
+from splitbrain.core.script import Script
+from splitbrain.runs.preparation.local_files import mount_files
+from splitbrain.runs.preparation.python_files import find_environment_mounts, find_python_mounts
 
 PYTHON = {"app/.venv", "local/bin", "pythons/3.12", "pythons/3.12.1", "one/src", "an other"}
 
@@ -51,6 +55,26 @@ def needed(home, command, **more):
 )
 def test_hosts_get_the_environment_and_the_sources_but_no_data(home, command, sources):
     assert needed(home, f"~/app/.venv/bin/{command}") == PYTHON | sources
+
+
+def test_commands_get_an_environment_with_its_interpreter_and_only_the_modules_of_projects(home):
+    paths = find_environment_mounts([home / "app/.venv", home / "data"], [home])
+    modules = {"one/src/one.py", "an other/other.py"}
+    expected = PYTHON - {"one/src", "an other"} | modules
+    assert {str(path.relative_to(home)) for path in paths} == expected
+
+
+@pytest.mark.parametrize("mount", ["app", "app/.venv", None])
+def test_a_mounted_environment_and_that_of_a_test_bring_their_interpreter(home, monkeypatch, mount):
+    system, mounted = System(), []
+    if mount is None:
+        monkeypatch.setattr("sys.prefix", str(home / "app/.venv"))
+    else:
+        system.mounts = [str(home / mount)]
+    cluster = SimpleNamespace(hidden_dirs=[home], is_attached=False, mount=mounted.extend)
+    plan = Plan(system="raft", workload="none", seed=1, script=None if mount else Script(test="it"))
+    mount_files(plan, system, cluster)
+    assert str(home / "pythons/3.12.1") in mounted
 
 
 def test_hosts_get_the_python_path(home):

@@ -5,6 +5,7 @@ A *home* is a directory with the system's programs: that of `--home`, or of a fe
 """
 
 import logging
+import sys
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -21,7 +22,7 @@ from splitbrain.core.system import (
 )
 from splitbrain.plugins.role_systems import parts_of
 from splitbrain.releases.cache import fetch_release, has_release, release_path
-from splitbrain.runs.preparation.python_files import find_python_mounts
+from splitbrain.runs.preparation.python_files import find_environment_mounts, find_python_mounts
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")
@@ -85,7 +86,7 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     """Make the files of this machine that a run needs available on its hosts.
 
     These are the homes and mounts of the plan and of the system, and the Python files that the
-    daemons of a user's system need.
+    daemons of a user's system, and the commands of a test, need.
 
     homes: the directories of further releases.
 
@@ -98,6 +99,8 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     paths = {Path(path).resolve() for path in (*plan.files(), *homes, *declared)}
     if cluster.hidden_dirs and not catalog.is_builtin("system", plan.system):
         paths |= _find_python_files(system, cluster, paths)
+    if cluster.hidden_dirs:
+        paths |= _find_environments(plan, cluster, declared)
     if not paths:
         return
 
@@ -118,6 +121,18 @@ def mount_files(plan: Plan, system: System, cluster: Cluster, homes: Collection[
     cluster.mount([str(path) for path in outermost])
     if plan.home is not None:
         require_programs(system, cluster)
+
+
+def _find_environments(plan: Plan, cluster: Cluster, declared: Collection[str]) -> set[Path]:
+    """Return the files of the virtual environments that are mounted, and of that of the test.
+
+    declared: the system's mounts.
+    """
+    mounted = [Path(path).resolve() for path in (*plan.files(), *declared)]
+    folders = [*mounted, *(it.parent for path in mounted for it in path.glob("*/pyvenv.cfg"))]
+    if plan.script is not None:  # the test may pass `sys.executable` to `cluster.run`
+        folders.append(Path(sys.prefix))
+    return find_environment_mounts(folders, [*map(Path, cluster.hidden_dirs)])
 
 
 def _find_python_files(system: System, cluster: Cluster, named: Collection[Path]) -> set[Path]:

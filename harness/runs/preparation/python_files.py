@@ -1,4 +1,4 @@
-"""Finds the files of this machine that a daemon written in Python needs on its host.
+"""Finds the files of this machine that a daemon or command written in Python needs on its host.
 
 Embedded hosts do not see home directories, where virtual environments usually are. The environment
 alone is not enough: its `python` is a chain of links into an installation, and editable packages
@@ -48,6 +48,20 @@ def find_python_mounts(
         if folder.is_absolute() and folder.exists():
             is_written = any(path.is_relative_to(folder) for path in writable_paths)
             needed.update(_list_modules(folder) if is_written else [folder])
+    return _select_hidden(needed, hidden)
+
+
+def find_environment_mounts(folders: Collection[Path], hidden: Collection[Path]) -> set[Path]:
+    """Return the paths to mount so that any command can use the Python installations in folders.
+
+    Of an editable package's directory only the modules are returned, since nobody knows where a
+    command writes. Folders that are no installation are passed over.
+    """
+    needed = {path for folder in folders for path in _find_installations(folder / "bin/python3")}
+    needed |= {path for folder in folders for path in _find_installations(folder / "bin/python")}
+    for environment in [*filter(_is_environment, needed)]:
+        for source in _find_editable_sources(environment):
+            needed.update(_list_modules(source))
     return _select_hidden(needed, hidden)
 
 
