@@ -140,12 +140,14 @@ class ClusterCalls(OperatingCalls):
         It is valid until the block ends. node: its name, or a role that only it has.
         Raises: UsageError if the node cannot be reached.
         """
-        if isinstance(node, str) and node in self.roles and node not in self.nodes:
-            node = self._get_only_node(node)
+        node = self._resolve_role(node)
         self._use_driver(node, by_alias=True)
         return self._addresses.open(node)
 
-    def _get_only_node(self, role: str) -> str:
+    def _resolve_role(self, role: str) -> str:
+        """Return the only node of a role; anything that is no role is returned as it is."""
+        if not isinstance(role, str) or role not in self.roles or role in self.nodes:
+            return role
         first, *others = self.roles[role]
         if others:
             advice = f"choose one, as in cluster.roles[{role!r}][0]"
@@ -156,7 +158,9 @@ class ClusterCalls(OperatingCalls):
         """Return the address by which the nodes know a node, as for their configuration.
 
         Python's sockets reach it too. Give a driver in C or another program `address` instead.
+        node: its name, or a role that only it has.
         """
+        node = self._resolve_role(node)
         self._require_nodes([node])
         return self._addresses.reveal_peer_address(node)
 
@@ -170,6 +174,7 @@ class ClusterCalls(OperatingCalls):
         for number in (port, local_port):
             if not isinstance(number, int) or not 0 < number < 1 << 16:
                 raise UsageError(f"a port is a number from 1 to 65535, not {number!r}")
+        node = self._resolve_role(node)
         self._use_driver(node, by_alias=False)
         self._addresses.forward(node, port, local_port)
         return local_port
