@@ -9,6 +9,10 @@ Healing does not wait for a restarted daemon, which may need nodes that are stil
 thread waits until it is ready, and is listed in `_starting` meanwhile. If the daemon must start
 after others, its *prerequisites*, that thread first waits for those. A new fault removes the entry,
 which tells the thread that its work no longer counts.
+
+A daemon that runs once is ready when it has succeeded. It is then *finished*, and is treated as if
+its node did not have it. Until then it is a daemon like any other, except that its dependents never
+start without it.
 """
 
 import contextlib
@@ -34,11 +38,12 @@ from splitbrain.core.errors import (
     DaemonStartError,
     HarnessError,
     SetupError,
+    UsageError,
 )
 from splitbrain.core.facets import KEPT_DOWN, Daemons, ResourceUsage, SignalOutcome
 from splitbrain.core.forced_stop import DEFAULT_GRACE_S, ForcedStop
 from splitbrain.core.host import Host
-from splitbrain.core.start_order import awaited_daemons
+from splitbrain.core.start_order import awaited_daemons, stop_order
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.plugins.tracebacks import located_error
@@ -60,7 +65,7 @@ _PEER_LIMIT_S = 10.0
 """How long a restart waits for each earlier daemon of the same name on another node. The wait is
 limited, since that peer may need this daemon for a quorum before it gets ready."""
 _SENT_FIELDS = (
-    *("name", "argv", "data_dirs", "rewritten_dirs", "logs", "ports", "restarts"),
+    *("name", "argv", "data_dirs", "rewritten_dirs", "logs", "ports", "restarts", "runs_once"),
     *("ready_port", "ready_line", "ready_timeout_s", "stop_signal", "stop_target"),
 )
 
@@ -94,6 +99,8 @@ class AgentDaemons(Daemons):
         """When `start` stops waiting for the other nodes, once one node has failed."""
         self._prerequisites: Mapping[Target, Sequence[Target]] = {}
         """For each daemon, those that must be ready before it is restarted."""
+        self._finished: set[Target] = set()
+        self._finished_at_start: set[Target] = set()
         self._rebooting: set[str] = set()
         self._forced_stops: dict[str, list[ForcedStop]] = {}
         self._find_last_to_stop: Callable[[], Collection[str]] = tuple
@@ -112,8 +119,10 @@ class AgentDaemons(Daemons):
             self._prerequisites = awaited_daemons(specs)
             began_s = time.monotonic()
             withheld = {*self._layers.targets(KEPT_DOWN)}
+            self._refuse_withheld_jobs(withheld)
+            skipped = withheld | self._finished
             wanted = {
-                node: {name: spec for name, spec in listed.items() if (node, name) not in withheld}
+                node: {name: spec for name, spec in listed.items() if (node, name) not in skipped}
                 for node, listed in self._specs.items()
             }
             nodes = [node for node in wanted if wanted[node] or not self._specs[node]]
@@ -132,6 +141,29 @@ class AgentDaemons(Daemons):
                 return on_nodes(nodes, await_node)
             finally:
                 self._give_up_s = math.inf
+                self._finished_at_start = {*self._finished}
+
+    def _refuse_withheld_jobs(self, withheld: Collection[Target]) -> None:
+        """Refuse to start a daemon before one that runs once, and whose node is still stopped."""
+        for node, name in sorted(self._prerequisites.keys() - withheld):
+            for job_node, job in self._list_awaited_jobs((node, name)):
+                if (job_node, job) in withheld:
+                    message = f"{name} on {node} starts after {job}, but {job_node} is stopped"
+                    raise UsageError(message, advice=f"name {node} in stopped= too")
+
+    def _list_awaited_jobs(self, target: Target) -> list[Target]:
+        """Return the prerequisites of a daemon that run once, and have not succeeded yet."""
+        return [
+            (node, name)
+            for node, name in self._prerequisites.get(target, ())
+            if self._specs[node][name].runs_once and (node, name) not in self._finished
+        ]
+
+    def forget_late_successes(self) -> None:
+        """Let the daemons that have run once since `start` run again, since their data is gone."""
+        with self._lock:
+            self._layers.add(KEPT_DOWN, Hold.DOWN, self._finished - self._finished_at_start)
+            self._finished = {*self._finished_at_start}
 
     def _is_given_up(self) -> bool:
         """Return whether `start` has failed on another node, so that waiting is of no use."""
@@ -142,16 +174,18 @@ class AgentDaemons(Daemons):
         self._find_last_to_stop = find_nodes
 
     def stop(self) -> None:
+        """Stop all daemons for good, each before those that it has started after."""
         last = self._find_last_to_stop()
         self._find_last_to_stop = tuple
         with self._lock:
             self._ended = True
             self._layers.remove_all(KEPT_DOWN)  # the hosts may serve another run
             self.adjust_specs = None
-            try:
-                on_nodes([node for node in self._specs if node not in last], self._end)
-            finally:
-                on_nodes([node for node in self._specs if node in last], self._end)
+            # The stack calls the last one first, and goes on after an error.
+            with contextlib.ExitStack() as stack:
+                for group in reversed([*stop_order(self._prerequisites)]):
+                    stack.callback(self._end, [it for it in group if it[0] in last])
+                    stack.callback(self._end, [it for it in group if it[0] not in last])
 
     def kill(self, layer: str, nodes: Sequence[str], daemon: str | None = None) -> Value:
         return self._hold(layer, Hold.DOWN, "kill", nodes, daemon)
@@ -248,13 +282,22 @@ class AgentDaemons(Daemons):
     def replace(self, layer: str, node: str, specs: Sequence[DaemonSpec]) -> Sequence[DaemonSpec]:
         """Replace the daemons of a node that this layer holds down; return the old specs.
 
-        Daemons that another layer holds start when that layer is healed.
+        Daemons that another layer holds start when that layer is healed. One that has finished runs
+        again if it is now started in another way.
 
         Raises: SetupError naming one that does not get ready, with the last lines of its log.
         """
         with self._lock:
             replaced = tuple(self._specs[node].values())
             self.set_specs(node, self.adjust_specs(node, specs) if self.adjust_specs else specs)
+            for old in replaced:
+                new = self._specs[node].get(old.name, old)
+                if (node, old.name) in self._finished and (new.argv, new.env) != (
+                    old.argv,
+                    old.env,
+                ):
+                    self._finished.remove((node, old.name))
+                    self._layers.add(layer, Hold.DOWN, [(node, old.name)])
             self.heal(layer)
             free = self._get_free_specs(node)
             dependents = [name for name in free if self._prerequisites[node, name]]
@@ -318,7 +361,7 @@ class AgentDaemons(Daemons):
 
     def list_down(self, node: str) -> list[str]:
         """Return the daemons of a node that are held down or have exited, but no paused ones."""
-        holds = {name: self._layers.held((node, name)) for name in self._specs[node]}
+        holds = {name: self._layers.held((node, name)) for name in self._get_live_specs(node)}
         running = self.running(node)
         return [
             name for name, hold in holds.items() if hold is Hold.DOWN or not (hold or running[name])
@@ -359,7 +402,7 @@ class AgentDaemons(Daemons):
 
     def are_idle(self, node: str, names: Collection[str]) -> bool:
         """Return whether started daemons are ready by their specs, and wait for requests."""
-        specs = {name: self._specs[node][name] for name in names}
+        specs = {name: spec for name, spec in self._get_live_specs(node).items() if name in names}
         if any(
             (it.ready_port, it.ready_line, it.ready) == (None, None, None) for it in specs.values()
         ):
@@ -379,6 +422,8 @@ class AgentDaemons(Daemons):
     def send_signal(self, node: str, request: Mapping[str, Any]) -> dict[str, Value]:
         """Signal one process of a node, as `signals.send_signal` does; return the proof."""
         names = [*self._names(node, request["daemon"])]
+        if not names:
+            raise HarnessError(f"no daemon to signal runs on {node}")
         if len(names) > 1 and request["process"] is None:
             raise HarnessError(
                 f"{node} has several daemons: pass daemon= one of {', '.join(names)}"
@@ -404,13 +449,13 @@ class AgentDaemons(Daemons):
         return ask(self._host(node), command, request, timeout_s=4 * _MARGIN_S)
 
     def running(self, node: str) -> Mapping[str, bool]:
-        names: list[Value] = list(self._specs.get(node, {}))
+        names: list[Value] = list(self._get_live_specs(node))
         answer = ask(self._host(node), "running", {"names": names}) if names else {}
         return {name: bool(alive) for name, alive in answer.items()}
 
     @override
     def count_resources(self, node: str) -> Mapping[str, ResourceUsage]:
-        names: list[Value] = list(self._specs.get(node, {}))
+        names: list[Value] = list(self._get_live_specs(node))
         answer = ask(self._host(node), "resources", {"names": names}) if names else {}
         return {name: ResourceUsage(**fields) for name, fields in answer.items()}
 
@@ -458,9 +503,14 @@ class AgentDaemons(Daemons):
         finally:
             self._rebooting.difference_update(nodes)
 
+    def _get_live_specs(self, node: str) -> Mapping[str, DaemonSpec]:
+        """Return the daemons of a node that have not finished."""
+        specs = self._specs.get(node, {})
+        return {name: specs[name] for name in specs if (node, name) not in self._finished}
+
     def _get_free_specs(self, node: str) -> Mapping[str, DaemonSpec]:
         """Return the daemons of a node that no layer holds."""
-        specs = self._specs.get(node, {})
+        specs = self._get_live_specs(node)
         return {name: specs[name] for name in specs if self._layers.held((node, name)) is None}
 
     def _hold(
@@ -486,22 +536,27 @@ class AgentDaemons(Daemons):
     def _names(self, node: str, daemon: str | None) -> Iterable[str]:
         names = self._specs.get(node, {})
         if daemon is None:
-            return names
+            return self._get_live_specs(node)
         if daemon not in names:
             message = f"{node} has no daemon {daemon!r}; it has {', '.join(names) or 'none'}"
             raise HarnessError(message)
-        return (daemon,)
+        return () if (node, daemon) in self._finished else (daemon,)
 
     def _release(
         self, layer: str, node: str, names: Sequence[str], free: Collection[Target]
     ) -> None:
         """Remove a layer from a node. free: the daemons of all nodes that no other layer holds."""
-        specs = {name: self._specs[node][name] for name in names if (node, name) in free}
+        live = self._get_live_specs(node)
+        specs = {name: live[name] for name in names if (node, name) in free and name in live}
         if specs and not self._ended:
             ask(self._host(node), "resume", {"names": [*specs]})
             now, later = self._split_now_and_later(node, specs, free)
             started_names = self._start(node, now)
-            self._follow_start(node, {name: now[name] for name in started_names})
+            # One that runs once may only have been paused, and is still to succeed.
+            awaited = {
+                name: it for name, it in now.items() if name in started_names or it.runs_once
+            }
+            self._follow_start(node, awaited)
             self._start_later(node, later)
         for name in names:
             self._layers.remove(layer, (node, name))
@@ -512,14 +567,16 @@ class AgentDaemons(Daemons):
         """Split daemons into those that may start now, and those that must wait for others.
 
         A daemon waits if a prerequisite is starting, or is among those `about_to_start`. It does
-        not wait for a prerequisite that a fault holds.
+        not wait for a prerequisite that a fault holds, unless that one has yet to run once.
         """
         waiting = [
             name
             for name in specs
             for other in self._prerequisites.get((node, name), ())
-            if other in about_to_start or self._is_getting_ready(other)
+            if other not in self._finished
+            and (other in about_to_start or self._is_getting_ready(other))
         ]
+        waiting += [name for name in specs if self._list_awaited_jobs((node, name))]
 
         # A daemon that was only paused runs already, and has nothing to wait for.
         running = self.running(node) if waiting else {}
@@ -533,7 +590,7 @@ class AgentDaemons(Daemons):
         # node from `_rebooting`, so one of the two checks sees it.
         node, _name = daemon
         is_booting = node in self._rebooting and self._layers.held(daemon) is None
-        return is_booting or daemon in self._starting
+        return daemon not in self._finished and (is_booting or daemon in self._starting)
 
     def _start_later(self, node: str, specs: Mapping[str, DaemonSpec]) -> None:
         for name, spec in specs.items():
@@ -545,6 +602,7 @@ class AgentDaemons(Daemons):
         """Start a daemon once none of its prerequisites is still getting ready.
 
         Return False without starting it if a new fault hits it first, or the run ends.
+        Raises: DaemonStartError if a prerequisite that runs once is not going to succeed.
         """
         target = (node, spec.name)
         thread = threading.current_thread()
@@ -554,12 +612,29 @@ class AgentDaemons(Daemons):
             with self._lock:  # `heal` holds it until all its daemons are listed as starting
                 if self._ended or self._starting.get(target) is not thread:
                     return False
-                excused = peers if time.monotonic() > peers_deadline_s else ()
+                is_late = time.monotonic() > peers_deadline_s and not spec.runs_once
+                excused = peers if is_late else ()
                 required = [other for other in self._prerequisites[target] if other not in excused]
                 if not any(map(self._is_getting_ready, required)):
+                    if jobs := self._list_awaited_jobs(target):
+                        self._hold_with_job(target, jobs[0])
+                        return False
                     self._start(node, {spec.name: spec})
                     return True
             time.sleep(_POLL_S)
+
+    def _hold_with_job(self, target: Target, job: Target) -> None:
+        """Let the faults that hold a daemon which runs once also hold its dependent down.
+
+        Healing then starts both in their order. Raises: DaemonStartError if no fault holds it.
+        """
+        layers = [layer for layer in self._layers.on(job) if layer != KEPT_DOWN]
+        if not layers:
+            why = self._start_errors.get(job) or f"start {job[0]} first"
+            node, name = target
+            raise DaemonStartError(f"{node}: the daemon {name} starts after {job[1]}: {why}")
+        for layer in layers:
+            self._layers.add(layer, Hold.DOWN, [target])
 
     def _start(self, node: str, specs: Mapping[str, DaemonSpec]) -> Collection[str]:
         """Start those of the daemons that do not run; return their names."""
@@ -610,6 +685,8 @@ class AgentDaemons(Daemons):
             if "exit" in answer:
                 raise DaemonExitError(f"{node}: {answer['exit']}", spec.name)
             if answer["lacks"] is None:
+                if spec.runs_once:
+                    self._finished.add((node, spec.name))
                 break
             time.sleep(_POLL_S)  # the node runs one command at a time; let others in
 
@@ -630,10 +707,12 @@ class AgentDaemons(Daemons):
         except NodeRefusedError as error:
             raise DaemonStartError(f"{node}: {error.why}") from error
 
-    def _end(self, node: str) -> None:
-        names: list[Value] = list(self._specs[node])
-        if names:
+    def _end(self, targets: Sequence[Target]) -> None:
+        def end_node(node: str) -> None:
+            names: list[Value] = [name for at, name in targets if at == node]
             ask(self._host(node), "end", {"names": names})
+
+        on_nodes(_by_node(targets), end_node)
 
     def _spec_value(self, spec: DaemonSpec) -> Value:
         environment = {**self._environment, **spec.env}

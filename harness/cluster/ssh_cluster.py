@@ -155,7 +155,9 @@ class SshCluster[R: Running](AgentCluster[SshHost]):
 
         Return how many seconds each node took.
         """
-        self._undeclared = [n for n in specs if not all(spec.data_dirs for spec in specs[n])]
+        self._undeclared = [
+            n for n in specs if not all(it.data_dirs or it.runs_once for it in specs[n])
+        ]
         self._watched = [n for n in specs if any(is_watched(spec.data_dirs) for spec in specs[n])]
         return self.daemons.start(specs)
 
@@ -202,7 +204,7 @@ class SshCluster[R: Running](AgentCluster[SshHost]):
 
         def act(node: str) -> None:
             running = self.daemons.running(node)
-            names = [spec.name for spec in specs[node]]
+            names = [spec.name for spec in specs[node] if not spec.runs_once]
             if not all(running.get(name) for name in names):
                 raise SetupError(f"{node}: not all daemons run: {running}")
             # The first path is the file with the daemon's output.

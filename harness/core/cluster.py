@@ -240,11 +240,14 @@ def daemons_facet(cluster: Cluster) -> Daemons:
 
 
 def collect_daemon_specs(system: System, cluster: Cluster) -> Mapping[str, Sequence[DaemonSpec]]:
-    """Return the daemons of each node."""
+    """Return the daemons of each node. In an attached system, those that run once have ended."""
     topology = cluster.topology
-    return {
+    specs = {
         node: cluster.daemons_of(node) or system.daemons(node, topology) for node in topology.nodes
     }
+    if cluster.is_attached:
+        return {node: [spec for spec in specs[node] if not spec.runs_once] for node in specs}
+    return specs
 
 
 # Names that this module used to have can still be imported, with a warning.

@@ -115,6 +115,9 @@ class DaemonSpec:
     rewritten_dirs: tuple[str, ...] = ()
     """Further directories in which it keeps state, such as a configuration that it rewrites.
     Sweeps record and restore them with `data_dirs`, but no disk fault acts on them."""
+    runs_once: bool = False
+    """Whether it does a job and ends, as a migration does. It is ready once it has exited with
+    status 0, within `ready_timeout_s`. From then on no fault hits it, and nothing restarts it."""
 
     def __post_init__(self) -> None:
         after: object = self.after
@@ -129,6 +132,10 @@ class DaemonSpec:
         if self.upgrade_signal is not None:
             self._check_choice("upgrade_signal", STOP_SIGNALS)
         self._check_choice("stop_target", ("all", "first"))
+        for name in ("restarts", "ready_port", "ready_line", "ready") if self.runs_once else ():
+            if getattr(self, name):
+                message = f"the daemon {self.name} runs once, and is ready when it has succeeded"
+                raise UsageError(message, advice=f"leave out `{name}`")
 
     def with_arguments(self, *arguments: str) -> DaemonSpec:
         """Return a copy with further arguments at the end of `argv`."""

@@ -118,6 +118,9 @@ class Daemons:
     def list_down(self, node):
         return [] if self.running(node)["db"] else ["db"]
 
+    def forget_late_successes(self):
+        """None of these daemons runs once."""
+
     def list_held_down(self, node):
         return ["db"] if node in self.held else []
 

@@ -287,6 +287,9 @@ def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) 
     if leftover := ownership.leftover():
         raise RefusedError(leftover)
 
+    if spec.get("runs_once"):
+        return _missing_success(spec, status, offset)
+
     # Status 0 is no failure while processes remain: a launcher has forked the server.
     if status is not None and (status or not pids(spec["name"])):
         how = f"status {status}" if status >= 0 else f"signal {-status}"
@@ -297,6 +300,26 @@ def _missing_condition(spec: dict[str, Any], offset: int, addresses: list[str]) 
         return problem
     if line is not None and line.encode() not in _read_output(spec["name"], offset):
         return f"its output lacks {line!r}"
+    return None
+
+
+def _missing_success(spec: dict[str, Any], status: int | None, offset: int) -> str | None:
+    """Like `_missing_condition`, for a daemon that runs once. After its success, forget it.
+
+    Without a record, faults pass it over, and it does not count as down.
+    """
+    name = spec["name"]
+    if status is None:
+        return "it has not ended"
+    if status or keeper.is_let_end(name):  # after SIGTERM, status 0 proves nothing
+        how = f"status {status}" if status >= 0 else f"signal {-status}"
+        raise _ExitError(_describe_failure(spec, f"did not succeed ({how})", offset))
+    if pids(name):
+        return "it has left processes that have not ended"
+    keeper.end(name)
+    creation_watch.stop(name)
+    log_follower.catch_up()
+    (paths.PIDS / f"{name}.json").unlink(missing_ok=True)
     return None
 
 

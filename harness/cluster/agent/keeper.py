@@ -122,6 +122,11 @@ def let_end(name: str) -> None:
         paths.write_whole(_stay_down_flag(name), "")
 
 
+def is_let_end(name: str) -> bool:
+    """Return whether `let_end` was called since the daemon's start."""
+    return _stay_down_flag(name).exists()
+
+
 def keep(name: str) -> None:
     """Undo `let_end` for a daemon that has gone on running."""
     _stay_down_flag(name).unlink(missing_ok=True)

@@ -142,6 +142,7 @@ class DaemonSteps:
         operated = require_operated_daemons(self.experiment.cluster, "a crash image")
         script = self.experiment.plan.script
         assert script is not None
+        operated.forget_late_successes()
         for node, specs in self.specs.items():
             applied_count = len((script.changes or {}).get(node, ()))
             changes = layout.changes.get(node, ())[applied_count:]

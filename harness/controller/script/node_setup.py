@@ -37,6 +37,9 @@ class OperatedDaemons(Protocol):
     def withhold(self, node: str, specs: Sequence[DaemonSpec]) -> None:
         """Keep a node's daemons from starting with the others."""
 
+    def forget_late_successes(self) -> None:
+        """Let the daemons that run once, and that the test has started, run again."""
+
     def list_held_down(self, node: str) -> list[str]:
         """Return the daemons of a node that a fault, or the test, has ended and holds down."""
 
