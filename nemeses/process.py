@@ -337,7 +337,7 @@ def _require_hit_daemon(testbed: Testbed, resolved: ResolvedFault, proof: Value)
     missed = [node for node, daemons in proof.items() if not has_hit_daemon(daemons)]
     if len(missed) == len(proof):
         testbed.daemons.heal(resolved.fault.id)
-        nodes = ", ".join(missed)
+        nodes = ", ".join(missed or resolved.nodes)  # the proof omits nodes without daemons
         message = f"there is nothing to {resolved.fault.kind}: no daemon runs on {nodes}"
         raise NotInjectedYetError(message)
 
