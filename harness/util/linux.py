@@ -218,24 +218,35 @@ def _parse_endpoint(text: str) -> tuple[str, int]:
     return str(getattr(address, "ipv4_mapped", None) or address), int(port, 16)
 
 
-def list_epoll_watches(descriptor: int) -> dict[int, int]:
-    """Return the epolls of this process that watch a descriptor, each with the awaited events."""
-    watches = {}
+def find_socket_uses(descriptor: int) -> dict[int, dict[int, int]]:
+    """Return all descriptors that this process has for a socket, such as those from `dup`.
+
+    Each comes with the epolls that watch it, and the events that each of them awaits.
+    """
+    wanted = os.fstat(descriptor)
+    uses: dict[int, dict[int, int]] = {descriptor: {}}
+    epolls = {}
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 - there may be thousands
         with suppress(OSError):  # it has just been closed
-            if stat.S_ISSOCK(os.fstat(int(name)).st_mode):  # ten times as fast as reading the link
-                continue
-            if os.readlink(f"/proc/self/fd/{name}") == "anon_inode:[eventpoll]":  # noqa: PTH115
-                about = Path("/proc/self/fdinfo", name).read_text("ascii")
-                if found := re.search(rf"^tfd: +{descriptor} events: +(\w+)", about, re.MULTILINE):
-                    watches[int(name)] = int(found[1], 16)
-    return watches
+            status = os.fstat(int(name))
+            if stat.S_ISSOCK(status.st_mode):  # ten times as fast as reading the link
+                if os.path.samestat(status, wanted):
+                    uses[int(name)] = {}
+            elif os.readlink(f"/proc/self/fd/{name}") == "anon_inode:[eventpoll]":  # noqa: PTH115
+                epolls[int(name)] = Path("/proc/self/fdinfo", name).read_text("ascii")
+
+    for copy, watches in uses.items():
+        for epoll, about in epolls.items():
+            if found := re.search(rf"^tfd: +{copy} events: +(\w+)", about, re.MULTILINE):
+                watches[epoll] = int(found[1], 16)
+    return uses
 
 
 def add_epoll_watches(descriptor: int, watches: dict[int, int]) -> None:
-    """Let epolls watch a descriptor. watches: as `list_epoll_watches` returns them."""
+    """Let epolls watch a descriptor. watches: as `find_socket_uses` returns them."""
     for epoll_descriptor, events in watches.items():
-        with select.epoll.fromfd(os.dup(epoll_descriptor)) as epoll:
+        # One epoll may have several descriptors, and so be listed more than once.
+        with select.epoll.fromfd(os.dup(epoll_descriptor)) as epoll, suppress(FileExistsError):
             epoll.register(descriptor, events)
 
 

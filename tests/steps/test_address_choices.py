@@ -57,6 +57,12 @@ def test_a_test_in_the_nodes_network_gets_their_own_addresses(make):
     module.repeating.assert_not_called()
 
 
+@pytest.mark.parametrize(("network", "is_wrapped"), [(OURS, True), (OURS + 1, True), (None, False)])
+def test_connect_is_wrapped_before_the_test_can_look_it_up(make, network, is_wrapped):
+    make(network)
+    assert module.socket_hooks.install_redirection.called == is_wrapped
+
+
 def test_nodes_outside_the_clusters_subnet_claim_only_their_own_addresses(make):
     peers = {"n1": "10.1.0.11", "n2": "192.0.2.11"}
     make(peers=peers)

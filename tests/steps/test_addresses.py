@@ -310,6 +310,29 @@ def test_a_moved_socket_keeps_its_options_and_its_place_in_a_selector(relayed, f
 
 
 @pytest.mark.linux
+@pytest.mark.parametrize("timeout_s", [None, LIMIT_S])
+def test_copies_of_a_socket_move_with_it_and_all_stay_in_their_selector(relayed, timeout_s):
+    with (
+        serving(echo) as port,
+        relayed(port) as addresses,
+        socket.socket() as driver,
+        driver.dup() as copy,
+        socket.socket() as other,
+        selectors.EpollSelector() as selector,
+    ):
+        driver.settimeout(timeout_s)
+        copy.set_inheritable(True)
+        for it in (driver, copy):
+            selector.register(it, selectors.EVENT_WRITE)
+        driver.connect((addresses.open("n1"), port))
+
+        assert copy.getpeername() == (NODE, port)
+        assert {key.fileobj for key, _ in selector.select(0)} == {driver, copy}
+        assert (driver.get_inheritable(), copy.get_inheritable()) == (False, True)
+        assert not is_moved(other)
+
+
+@pytest.mark.linux
 def test_udp_reaches_a_node(relayed):
     with socket.socket(type=socket.SOCK_DGRAM) as node, relayed() as addresses:
         node.settimeout(LIMIT_S)

@@ -102,6 +102,9 @@ class Addresses:
         if not self._is_direct:
             socket_hooks.install_audit_hook()
             host_owners.update(dict.fromkeys(self._owned_hosts, self))
+        # In `driver.connect((cluster.address(node), port))`, Python looks `connect` up first.
+        if description.network is not None:
+            socket_hooks.install_redirection()
 
     def prepare_use(self, node: str, *, by_alias: bool) -> UseAddress | None:
         """Return the step that tells the run of a driver for a node, unless it knows everything."""
@@ -147,7 +150,6 @@ class Addresses:
             self._forwards[local_port] = (node, port)
             port_owners[local_port] = self
         socket_hooks.install_audit_hook()
-        socket_hooks.install_redirection()
         self._begin_polling()
 
     def reveal_peer_address(self, node: str) -> str:
@@ -236,7 +238,6 @@ class Addresses:
         self._node_by_alias = {alias: node for node, alias in self._aliases.items()}
         host_owners[subnet] = self
         socket_hooks.install_audit_hook()
-        socket_hooks.install_redirection()
 
     def _hand_over(self, driver: socket.socket, host: str) -> None:
         """Move a socket to the network of a host, which may also be a node's floating address."""

@@ -2,7 +2,8 @@
 
 A socket stays in the network in which it was created, whichever process uses it. So just before the
 driver connects, a socket that the run has created takes the place of the driver's, under the same
-descriptor. Whatever the driver has done to its own socket by then is repeated on the new one.
+descriptor, and under every copy of it. Whatever the driver has done to its own socket by then is
+repeated on the new one.
 """
 
 import os
@@ -11,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from splitbrain.controller.script.borrowing import borrow_socket
-from splitbrain.util.linux import add_epoll_watches, list_epoll_watches
+from splitbrain.util.linux import add_epoll_watches, find_socket_uses
 
 _OPTION_NAMES = {
     socket.SOL_SOCKET: "SO_KEEPALIVE SO_LINGER SO_RCVTIMEO SO_SNDTIMEO SO_RCVBUF SO_SNDBUF "
@@ -46,18 +47,20 @@ def move(driver: socket.socket, folder: Path) -> None:
 
     descriptor = driver.fileno()
     is_blocking = os.get_blocking(descriptor)
-    watches = list_epoll_watches(descriptor) if driver.gettimeout() == 0 else {}
+    uses = find_socket_uses(descriptor)
     with borrow_socket(folder, driver.family, driver.type) as borrowed:
         _copy_options(driver, borrowed)
         if port := driver.getsockname()[1]:
             with suppress(OSError):  # it is taken there, and any other will do
                 borrowed.bind(("", port))
         os.set_blocking(borrowed.fileno(), is_blocking)
-        os.dup2(borrowed.fileno(), descriptor, os.get_inheritable(descriptor))
+        for copy in uses:
+            os.dup2(borrowed.fileno(), copy, os.get_inheritable(copy))
         _moved_inodes.add(os.fstat(borrowed.fileno()).st_ino)
 
     # An epoll watches a socket, not its descriptor, and so has lost the driver's.
-    add_epoll_watches(descriptor, watches)
+    for copy, watches in uses.items():
+        add_epoll_watches(copy, watches)
 
 
 def _copy_options(driver: socket.socket, borrowed: socket.socket) -> None:
