@@ -36,7 +36,6 @@ FIRST_RECORDED_PROCESS = 1_000_000
 """The first process of `cluster.record`, far above the numbers of the workload's processes."""
 LEAST_HEAL_TIMEOUT_S = 30.0
 """A test waits this long for a healing, or for the recovery bound if that is longer."""
-SUBNET_COUNT = 256
 STEP_LIMIT = 100_000
 """The most steps that one test may take."""
 
@@ -332,7 +331,7 @@ class Script(msgspec.Struct, frozen=True, kw_only=True):
     """The nodes that do not start with the others; also roles, or "all"."""
     changes: SpecChanges | None = {}
     """How the test has changed the daemons before their start; None if it is yet to be asked."""
-    subnet: Annotated[int, msgspec.Meta(ge=0, lt=SUBNET_COUNT)] = 0
+    subnet: Annotated[int, msgspec.Meta(ge=0, lt=1 << 16)] = 0
     """The number of the subnet of embedded hosts, whose addresses may be part of the calls."""
     line: SourceLine | None = None
     """Where the test has called `start`."""

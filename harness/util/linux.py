@@ -36,6 +36,7 @@ class TcpSocket(NamedTuple):
     host: str
     port: int
     peer_host: str
+    peer_port: int
     state: str
 
     @property
@@ -44,9 +45,9 @@ class TcpSocket(NamedTuple):
         return self.state == "0A" and not ip_address(self.host).is_loopback
 
     @property
-    def is_in_use(self) -> bool:
-        """Whether it is connected, or trying to connect."""
-        return self.state in ("01", "02")
+    def is_wildcard(self) -> bool:
+        """Whether it listens on all addresses, and so on all of 127.0.0.0/8."""
+        return self.state == "0A" and ip_address(self.host).is_unspecified
 
 
 def dying_with_parent() -> tuple[str, ...]:
@@ -198,7 +199,7 @@ def parse_tcp_table(table: str) -> list[TcpSocket]:
     for line in table.splitlines():
         with suppress(ValueError, struct.error):
             _, own, peer, state, *_ = line.split()
-            sockets.append(TcpSocket(*_parse_endpoint(own), _parse_endpoint(peer)[0], state))
+            sockets.append(TcpSocket(*_parse_endpoint(own), *_parse_endpoint(peer), state))
     return sockets
 
 

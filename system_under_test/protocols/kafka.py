@@ -9,12 +9,12 @@ import socket
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from ipaddress import ip_address
 from itertools import count
 from typing import Any, ClassVar, Literal
 
 from confluent_kafka.admin import AdminClient
 
+from splitbrain.cluster.agent.network.loopback import stays_on_node
 from splitbrain.core.errors import SetupError
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
@@ -104,7 +104,7 @@ class KafkaProtocol(KnownProtocol):
 def _is_usable_host(advertised_host: str, broker_address: str) -> bool:
     """Return whether a name resolves, and to loopback only if the broker is on this machine."""
     try:
-        is_loopback = ip_address(socket.gethostbyname(advertised_host)).is_loopback
+        is_loopback = stays_on_node(socket.gethostbyname(advertised_host))
     except OSError:
         return False
-    return not is_loopback or broker_address.startswith(("127.", "localhost"))
+    return not is_loopback or broker_address == "localhost" or stays_on_node(broker_address)

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from splitbrain.cluster.agent_client import ask
-from splitbrain.cluster.embedded.network_namespace import Subnet
+from splitbrain.cluster.embedded.subnet import Subnet
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.facets import CLIENTS, PacketFault
 

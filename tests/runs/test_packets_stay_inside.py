@@ -1,4 +1,4 @@
-"""No packet for a node leaves the machine, whatever a plug-in starts as it is imported.
+"""No packet for a node leaves the machine, whatever a plug-in starts or a test's driver dials.
 
 The product runs on a machine made for the test: a network namespace with an uplink, whose default
 route leads there, and whose packets are counted.
@@ -68,6 +68,56 @@ def test_a_run(splitbrain):
     assert run.result.failure is None
 """
 
+_DRIVERS = r"""
+import multiprocessing, socket, subprocess
+import pytest
+import splitbrain as sb
+
+# It answers with its name and its address, as a server would advertise it.
+SERVER = '''
+import socket, sys
+server = socket.create_server((sys.argv[2], 7000))
+while True:
+    with server.accept()[0] as driver:
+        driver.sendall(" ".join(sys.argv[1:]).encode())
+'''
+
+class Pair(sb.System):
+    def daemons(self, node, topology):
+        argv = ("/usr/bin/python3", "-ISc", SERVER, node, topology.addresses[node])
+        return [sb.DaemonSpec(name="pair", argv=argv, ready_port=7000)]
+
+def ask_in_python(host):
+    with socket.create_connection((host, 7000), 60) as driver:
+        return driver.recv(99).decode()
+
+def ask_in_c(host):
+    script = f"echo >/dev/udp/{host}/7000; timeout 60 cat </dev/tcp/{host}/7000"
+    return subprocess.run(("bash", "-c", script), capture_output=True, text=True).stdout
+
+def test_drivers(splitbrain):
+    start = splitbrain.start(system=Pair, nodes=2, workload="none")
+    with pytest.raises(AssertionError, match="(?s)unknown.*not reached port 7001 of n2"):
+        with socket.create_server(("", 7001)), start as cluster:
+            n1, n2 = map(cluster.peer_address, cluster.nodes)
+            assert ask_in_c(n2) == ask_in_python(n2) == f"n2 {n2}"
+            with multiprocessing.get_context("spawn").Pool(1) as pool:
+                assert pool.apply(ask_in_python, [n1]) == f"n1 {n1}"
+
+            ask = f"timeout 60 bash -c 'cat </dev/tcp/{n2}/7000'"
+            with cluster.partition("n1"):
+                assert not cluster.run("n1", ask.replace("60", "0.2"), check=False)
+            with cluster.packets("n1", shape="delay", delay_ms=1):
+                assert cluster.run("n1", ask).stdout == f"n2 {n2}"
+            recorder = cluster.record_messages()
+            assert cluster.run("n1", ask).stdout == ask_in_c(n2) == f"n2 {n2}"
+            recorder.stop()
+
+            # This alone cannot be prevented, but it stays on the machine.
+            subprocess.run(("bash", "-c", f": </dev/tcp/{n2}/7001"), check=True)
+    assert ask_in_c(n1) == ""
+"""
+
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
@@ -122,6 +172,15 @@ def test_a_pytest_session_keeps_them_inside(project: Path, imported_by: str) -> 
     assert "1 passed" in said
     assert packets == 0
     assert (project / "reached-True").exists()
+
+
+@pytest.mark.thorough
+def test_drivers_of_a_test_in_the_machines_network_reach_only_the_nodes(project: Path) -> None:
+    (project / "test_mine.py").write_text(_DRIVERS)
+    plugin = ("-p", "no:cacheprovider")
+    packets, said = on_machine(project, "-m", "pytest", "-q", *plugin, "test_mine.py")
+    assert packets == 0
+    assert "1 passed" in said, said
 
 
 def test_a_pytest_session_without_embedded_hosts_keeps_its_network(project: Path) -> None:

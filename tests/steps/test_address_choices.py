@@ -1,24 +1,34 @@
 """Which address a driver gets, and what the run is told of it. Nothing here connects."""
 
 import socket
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from splitbrain import UsageError
+from splitbrain.cluster.agent.network.loopback import stays_on_node
+from splitbrain.cluster.embedded.subnet import LOOPBACK_SUBNETS, Subnet
 from splitbrain.controller.script.relay_process import RELAYED, Event
 from splitbrain.controller.script.relayed_connections import RelayedConnections
 from splitbrain.core.script import ClusterDescription, UseAddress
 from splitbrain.pytest_plugin.steps import addresses as module
-from splitbrain.pytest_plugin.steps.relay import claiming_loopback
 from splitbrain.pytest_plugin.steps.sites import Site
+from splitbrain.util.linux import TcpSocket
 
 PEERS = {"n1": "127.0.77.1", "n2": "127.0.77.2"}
 ALIASES = {"n1": "127.64.0.1", "n2": "127.64.0.2"}
+ON_LOOPBACK = Subnet(LOOPBACK_SUBNETS[0])
+LOOPBACK_PEERS = ON_LOOPBACK.list_nodes(2)
 OURS = 5
 """The network of the test."""
 TCP = Mock(type=socket.SOCK_STREAM)
+
+
+@contextmanager
+def reserving_aliases(site, **_keywords):
+    site.subnet = 64 * 256
+    yield
 
 
 @pytest.fixture
@@ -29,7 +39,7 @@ def make(monkeypatch, tmp_path):
         monkeypatch.setattr(module, name, {})
     monkeypatch.setattr(module, "identify_network", lambda: OURS)
     monkeypatch.setattr(module, "is_program_private", lambda: False)
-    monkeypatch.setattr(module, "claiming_loopback", lambda _site: nullcontext("127.64.0"))
+    monkeypatch.setattr(module, "reserving_subnet", reserving_aliases)
     module.handover.is_moved.return_value = False
 
     def make_addresses(network=OURS + 1, site=None, peers=PEERS, warn=None):
@@ -146,28 +156,82 @@ def test_no_more_nodes_get_aliases_than_a_subnet_has(make, count, is_refused):
         addresses.prepare_use("n1", by_alias=True)
 
 
-@pytest.mark.parametrize(("network", "is_stray"), [(OURS, False), (OURS + 1, True)])
-def test_a_peer_address_is_a_mistake_only_outside_of_the_nodes_network(make, network, is_stray):
-    warn = Mock()
-    addresses = make(network, warn=warn)
-    addresses.expect_program(["client", "127.0.77.9"])
-    addresses.note_error(f"{PEERS['n2']}: Connection refused")
-    addresses.note_error("127.0.77.9: Network is unreachable")
-    assert (warn.called, addresses.collect_remarks()) == (False, [])
-    addresses.expect_program(["client", PEERS["n1"]])
-    addresses.note_error(f"{PEERS['n1']}: Network is unreachable")
-    assert warn.call_count == len(addresses.collect_remarks()) == is_stray
+@pytest.mark.parametrize(
+    "learn",
+    [
+        lambda addresses: addresses.open("n1"),
+        lambda addresses: addresses.reveal_peer_address("n1"),
+        lambda addresses: addresses.forward("n1", 80, 8080),
+    ],
+)
+def test_a_driver_that_knows_one_node_on_loopback_can_reach_them_all(make, learn):
+    site = Site(ON_LOOPBACK.number)
+    opening = module.Relay.return_value.open_peer_addresses
+    addresses = make(site=site, peers=LOOPBACK_PEERS)
+    assert addresses.prepare_use("n1", by_alias=True) == UseAddress("n1")
+    opening.assert_not_called()
+    learn(addresses)
+    assert opening.call_count == 1
+    assert addresses.open("n2") == addresses.reveal_peer_address("n2") == LOOPBACK_PEERS["n2"]
+    addresses.admit(TCP, LOOPBACK_PEERS["n2"], 80)
+    module.handover.move.assert_called_once()
+    assert opening.call_count == 1
+
+    make(site=site, peers=LOOPBACK_PEERS)  # replaces it
+    assert opening.call_count == 2
 
 
-@pytest.mark.linux
-def test_aliases_stay_within_their_range_and_are_free_again_afterwards():
-    def claim(block):
-        with claiming_loopback(Site(loopback_block=block)) as subnet:
-            return [*map(int, subnet.split("."))]
+def test_a_cluster_that_has_ended_opens_no_relay(make):
+    addresses = make(site=Site(ON_LOOPBACK.number), peers=LOOPBACK_PEERS)
+    addresses.close()
+    addresses.reveal_peer_address("n1")
+    module.Relay.return_value.open_peer_addresses.assert_not_called()
 
-    count = 190 * 256
-    assert claim(0) == claim(count) == [127, 64, 0]
-    assert claim(count - 1) == [127, 253, 255]
+
+def make_closed_connection(host, port):
+    return TcpSocket("127.0.0.1", 50_000, host, port, "06")
+
+
+@pytest.mark.parametrize(
+    ("network", "is_private", "spoils"),
+    [(OURS, False, []), (OURS + 1, False, [True]), (OURS + 1, True, [False])],
+)
+def test_a_connection_to_a_peer_address_that_may_be_somebody_elses_spoils_the_test(
+    make, monkeypatch, network, is_private, spoils
+):
+    monkeypatch.setattr(module, "is_program_private", lambda: is_private)
+    addresses = make(network, Site(ON_LOOPBACK.number))
+    module.list_tcp_sockets.return_value = [make_closed_connection("127.0.77.9", 80)]
+    assert addresses.collect_remarks() == []
+    module.list_tcp_sockets.return_value = [make_closed_connection(PEERS["n1"], 80)]
+    assert [remark.spoils_test for remark in addresses.collect_remarks()] == spoils
+
+
+@pytest.mark.parametrize(
+    ("listener", "is_relayed", "spoils"),
+    [("0.0.0.0", False, [True]), ("::", False, [True]), ("::", True, []), ("127.0.0.1", False, [])],
+)
+def test_a_connection_that_a_program_of_this_machine_has_got_spoils_the_test(
+    make, listener, is_relayed, spoils
+):
+    endpoint = (LOOPBACK_PEERS["n2"], 80)
+    module.Relay.return_value.served = {endpoint} if is_relayed else set()
+    listening = TcpSocket(listener, 80, "0.0.0.0", 0, "0A")
+    addresses = make(site=Site(ON_LOOPBACK.number), peers=LOOPBACK_PEERS)
+    module.list_tcp_sockets.return_value = [listening, make_closed_connection(*endpoint)]
+    assert [remark.spoils_test for remark in addresses.collect_remarks()] == spoils
+    assert addresses.take_unannounced() == [UseAddress("n2")] * is_relayed
+
+    successor = make(site=Site(ON_LOOPBACK.number), peers=LOOPBACK_PEERS)
+    assert (successor.collect_remarks(), successor.take_unannounced()) == ([], [])
+
+
+def test_a_node_tells_the_addresses_of_nodes_from_its_own_loopback():
+    subnets = map(Subnet, (0, LOOPBACK_SUBNETS[0], LOOPBACK_SUBNETS[-1]))
+    nodes = [subnet.list_nodes(1)["n1"] for subnet in subnets]
+    assert nodes == ["10.77.0.11", "127.128.0.11", "127.254.255.11"]
+    assert not any(map(stays_on_node, nodes))
+    assert all(map(stays_on_node, ("127.0.0.1", "127.127.255.1", "::1")))
 
 
 def test_a_relayed_connection_meets_each_fault_once_while_it_is_open(tmp_path):

@@ -14,6 +14,7 @@ import pytest
 from driver_steps import ISOLATED, TESTS
 
 from splitbrain import DaemonSpec, UsageError
+from splitbrain.cluster.embedded.subnet import LOOPBACK_SUBNETS, ORDINARY_SUBNETS
 from splitbrain.cluster.embedded.user_namespace import has_one_id
 from splitbrain.controller.faults.effect_recorder import EffectRecorder
 from splitbrain.controller.script.borrowing import SOCKETS
@@ -22,7 +23,7 @@ from splitbrain.controller.script.sockets import SocketLender, read_to_end
 from splitbrain.core.facets import Testbed
 from splitbrain.core.host import Topology
 from splitbrain.core.scenario import Sleep
-from splitbrain.core.script import SUBNET_COUNT, ClusterDescription
+from splitbrain.core.script import ClusterDescription
 from splitbrain.pytest_plugin.steps import relay, sites
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.handover import is_moved
@@ -65,8 +66,10 @@ def guards():
 
 
 @pytest.fixture
-def relayed(folder, guards):
+def relayed(folder, guards, monkeypatch):
     """Opens a cluster that seems to be in another network. listed: its node's open ports."""
+    # Here even a moved socket is in the test's own network, where it would count as a stray.
+    monkeypatch.setattr("splitbrain.pytest_plugin.steps.addresses.list_tcp_sockets", list)
 
     def open_cluster(*declared, listed=()):
         def list_listeners(*_arguments, **_keywords):
@@ -364,26 +367,6 @@ def test_a_socket_that_cannot_be_moved_is_stopped_and_spoils_the_test(relayed, f
 
 
 @pytest.mark.linux
-def test_a_peer_address_outside_of_python_is_named_as_the_mistake(relayed, guards):
-    advice = f"cannot reach n1 at {NODE}"
-    with relayed() as addresses:
-        subprocess.run(("true", "-h", "127.64.0.1", "replicaof", NODE), check=True)
-        assert (guards, addresses.collect_remarks()) == ([], [])
-        subprocess.run(("true", f"--host={NODE}"), check=True)
-        addresses.note_error(f"connection to {NODE} failed: Network is unreachable")
-        assert advice in guards[0]
-        assert advice in addresses.collect_remarks()[0].text
-
-    with (
-        serving(echo) as port,
-        relayed() as addresses,
-        # Here even a moved socket is in the test's own network.
-        socket.create_connection((addresses.reveal_peer_address("n1"), port)),
-    ):
-        assert advice in addresses.collect_remarks()[0].text
-
-
-@pytest.mark.linux
 def test_a_local_port_leads_to_a_node_until_its_cluster_is_closed(relayed):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         local = taken.getsockname()[1]
@@ -404,14 +387,38 @@ def test_a_local_port_leads_to_a_node_until_its_cluster_is_closed(relayed):
 
 def test_a_subnet_that_a_test_knows_is_used_again_only_when_none_is_left(monkeypatch):
     monkeypatch.setattr(sites, "_known_subnets", {})
+    monkeypatch.setattr(sites, "is_program_private", lambda: True)
     with sites.taking_site() as first, sites.taking_site() as second:
         assert (first.subnet, second.subnet) == (0, 1)
     subnets = []
-    for _ in range(SUBNET_COUNT + 2):
+    for _ in range(len(ORDINARY_SUBNETS) + 2):
         with sites.taking_site() as site:
             site.is_known = True
             subnets.append(site.subnet)
-    assert subnets == [*range(SUBNET_COUNT), 0, 1]
+    assert subnets == [*ORDINARY_SUBNETS, 0, 1]
+
+
+@pytest.mark.linux
+def test_a_test_in_the_machines_network_gets_a_loopback_subnet_that_no_other_has(monkeypatch):
+    monkeypatch.setattr(sites, "is_program_private", lambda: False)
+    with sites.taking_site() as first:
+        monkeypatch.setattr(sites, "_first_loopback_subnet", first.subnet)
+        with monkeypatch.context() as other_session:
+            other_session.setattr(sites, "_open_subnets", set())
+            with sites.taking_site() as second:
+                assert second.subnet != first.subnet
+    assert {first.subnet, second.subnet} <= {*LOOPBACK_SUBNETS}
+    with sites.taking_site() as third:
+        assert third.subnet == first.subnet
+
+
+@pytest.mark.linux
+@pytest.mark.thorough
+def test_the_sessions_of_a_sweep_get_the_same_addresses():
+    code = f"from {sites.__name__} import *\nwith taking_site() as site: print(site.subnet)"
+    variables = sites.draw_shared_addresses()
+    subnet = subprocess.check_output((sys.executable, "-c", code), env=os.environ | variables)
+    assert [*variables.values()] == [subnet.decode().strip()]
 
 
 @pytest.mark.skipif(sys.byteorder != "little", reason="the table is from such a machine")

@@ -3,6 +3,7 @@
 import errno
 import os
 import socket
+import sys
 from contextlib import nullcontext
 from unittest.mock import MagicMock, Mock
 
@@ -15,6 +16,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.pytest_plugin.steps import relay, socket_hooks
 
 ALIAS = "127.64.0.1"
+NODE = "127.0.77.1"
 
 
 class Machine:
@@ -24,10 +26,11 @@ class Machine:
         self.errors, self.exposed, self.listening = {}, [], set()
         self.listed, self.refusing, self.probed = [], [], []
         self.host = Mock(run=self._list)
-        cluster = Mock(host=lambda _node: self.host, topology=Mock(pace=60))
+        topology = Mock(pace=60, addresses={"n1": NODE})
+        cluster = Mock(host=lambda _node: self.host, topology=topology)
         self.specs = {}
         self.lender = SocketLender(folder, cluster, lambda: self.specs)
-        self.relay = relay.Relay(folder, {"n1": "127.0.77.1"})
+        self.relay = relay.Relay(folder, {"n1": NODE})
 
     def _list(self, _argv, *, timeout_s, check):
         self.limit_s = timeout_s
@@ -108,7 +111,7 @@ def test_forwarding_needs_no_ipv6_but_no_other_program_may_have_its_port(
 
 def test_a_port_that_needs_root_is_a_guard_and_stops_a_driver(machine):
     machine.listed, machine.errors[80] = [80, 8080], errno.EACCES
-    machine.exposed = [Mock(port=port, is_exposed=port != 80) for port in (79, 80, 81)]
+    machine.exposed = [Mock(port=port, is_wildcard=port != 80) for port in (79, 80, 81)]
     (guard,) = machine.relay.open("n1", ALIAS)
     assert "cannot reach port 80 of n1, since only root" in guard
     machine.relay.prepare_port("n1", 8080)
@@ -128,11 +131,39 @@ def test_a_node_with_a_port_that_cannot_be_relayed_gets_no_address(
     machine, number, is_exposed, reason
 ):
     machine.listed, machine.errors[80] = [80, 8080], number
-    machine.exposed = [Mock(port=80, is_exposed=is_exposed)]
+    machine.exposed = [Mock(port=80, is_wildcard=is_exposed)]
     with pytest.raises(UsageError, match=f"port 80 of n1 is out of reach: {reason}"):
         machine.relay.open("n1", ALIAS)
     machine.relay.refresh()
     assert not machine.listening
+
+
+def test_a_taken_port_is_a_problem_only_at_an_address_that_the_test_has_asked_for(machine):
+    machine.listed, machine.errors[80] = [80, 8080], errno.EADDRINUSE
+    machine.relay.open_peer_addresses()
+    with pytest.raises(UsageError, match="port 80 of n1 is out of reach"):
+        machine.relay.open("n1", NODE)
+    machine.relay.refresh()
+    assert machine.listening == machine.relay.served == {(NODE, 8080)}
+    assert not machine.relay.problems
+
+    machine.errors = {}
+    machine.relay.open("n1", NODE)
+    machine.listed, machine.errors[81] = [81], errno.EADDRINUSE
+    machine.relay.refresh()
+    assert ["port 81 of n1" in problem for problem in machine.relay.problems] == [True]
+
+
+def test_a_server_at_its_nodes_own_loopback_address_is_relayed(machine):
+    def make_line(host, port):
+        return (
+            f"0: {int.from_bytes(socket.inet_aton(host), sys.byteorder):08X}:{port:04X} {0:08}:0 0A"
+        )
+
+    table = "\n".join([make_line(NODE, 80), make_line("127.0.0.1", 81)])
+    machine.host.run = Mock(return_value=Mock(stdout=table.encode()))
+    machine.relay.open_peer_addresses()
+    assert machine.listening == {(NODE, 80)}
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ from typing import Any
 
 from . import background, daemon_records, paths, processes
 from .files import data_finder, ownership
+from .network.loopback import FIRST_ROUTED
 
 _REPORT = paths.VOLATILE / "observed.json"
 _TICK_S = 0.1
@@ -182,7 +183,7 @@ def _packet_sizes(raw_sockets: list[int], ssh_port: bytes) -> dict[bytes, list[i
                 segment_header_bytes = 4 * (segment[12] >> 4) if is_tcp else 8
 
                 payload_bytes = total_bytes - ip_header_bytes - segment_header_bytes
-                is_loopback = sender[0] == 127
+                is_loopback = sender[0] == 127 and sender[1] < FIRST_ROUTED
                 if payload_bytes > 0 and destination_port != ssh_port and not is_loopback:
                     sizes.setdefault(sender, []).append(payload_bytes)
     return sizes

@@ -134,9 +134,17 @@ echo "plug $pid"
 read -r _
 ip -batch - <<END
 link set lo up
-addr add $address dev eth0
+addr add $address dev eth0 scope global
 link set eth0 up
 END
+# Let an address in the upper half of loopback lead to other hosts; see subnet.py.
+case $address in 127.*)
+    echo 1 > "$root/proc/sys/net/ipv4/conf/all/route_localnet"
+    ip -batch - <<END
+route add local 127.0.0.0/9 dev lo table local src 127.0.0.1
+route delete local 127.0.0.0/8 dev lo table local
+END
+esac
 exec 3>&1 >/dev/null 4>>"$state/sshd.log"
 
 cd "$root"

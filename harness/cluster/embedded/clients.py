@@ -12,21 +12,21 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from splitbrain.cluster import agent
-from splitbrain.cluster.embedded.host import PREFIX_LENGTH
-from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, Subnet
+from splitbrain.cluster.embedded.network_namespace import PrivateNetwork
+from splitbrain.cluster.embedded.subnet import Subnet
 from splitbrain.cluster.local_agent import LocalAgent
 from splitbrain.core.facets import CLIENTS
 
 _PREPARE = {"command": "prepare", "request": {"lease_s": 1e9}}
 """The agent needs no lease, as it ends with the controller."""
-# This script gives packets from the address $1 a routing table of their own, and runs the agent.
+# This script gives packets from the address $1 a route of their own to $2, and runs the agent.
 # All processes of the agent are in a PID namespace, which ends with this shell. It reaps orphans,
 # and ends with the agent, whose input ends with the controller.
-_START = f"""
+_START = """
 ip rule del table 77 2>/dev/null
 ip rule add from "$1" table 77 || exit
-ip route replace 10.77.0.0/{PREFIX_LENGTH} dev br0 table 77 || exit
-shift
+ip route replace "$2" dev br0 table 77 || exit
+shift 2
 "$@"
 exit
 """
@@ -53,7 +53,7 @@ class ClientsNetwork:
 
     def converse(self, argv: Sequence[str], line: bytes, *, timeout_s: float) -> bytes:
         """Send a line to the agent, and return the line that it answers. Raises: RemoteError."""
-        program = (*_PROGRAM, self._subnet.control, *argv)
+        program = (*_PROGRAM, self._subnet.control, self._subnet.network, *argv)
         with self._lock, self._network.visited():
             if not self._is_prepared:
                 self._agent.exchange(program, json.dumps(_PREPARE).encode(), timeout_s=timeout_s)

@@ -40,7 +40,6 @@ from splitbrain.cluster.embedded.clients import ClientsNetwork
 from splitbrain.cluster.embedded.disk import disk_reason
 from splitbrain.cluster.embedded.host import (
     BOOT_LIMIT_S,
-    PREFIX_LENGTH,
     REBOOT_STATUS,
     VETH,
     HostPlan,
@@ -52,11 +51,17 @@ from splitbrain.cluster.embedded.host import (
 )
 from splitbrain.cluster.embedded.inbox import as_file
 from splitbrain.cluster.embedded.kind import KIND
-from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, Subnet, is_program_private
+from splitbrain.cluster.embedded.network_namespace import PrivateNetwork, is_program_private
 from splitbrain.cluster.embedded.preflight import preflight, status
 from splitbrain.cluster.embedded.reply_watch import watching_replies
 from splitbrain.cluster.embedded.setgroups import ignore_setgroups
 from splitbrain.cluster.embedded.state import RunState, sweep
+from splitbrain.cluster.embedded.subnet import (
+    ALLOW_LOOPBACK,
+    HALVE_LOOPBACK,
+    WHOLE_LOOPBACK,
+    Subnet,
+)
 from splitbrain.cluster.embedded.user_namespace import has_one_id, is_inside
 from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.packages import finish_installation, install_here, missing_here
@@ -145,7 +150,7 @@ class Embedded(SshCluster[_Running]):
     @property
     def topology(self) -> Topology:  # type: ignore[override]
         is_private = self._private_network.exists or is_program_private()
-        if is_private or not self._withholds_addresses:
+        if is_private or self._subnet.is_loopback or not self._withholds_addresses:
             return self._topology
         # Outside the private network, 10.77.x.x may belong to somebody else. Return 127.77.x.x
         # instead, so that a client that connects now sends nothing off this machine.
@@ -355,6 +360,8 @@ class Embedded(SshCluster[_Running]):
                 if name == "br0" or VETH.match(name):
                     with contextlib.suppress(SetupError):
                         _ip(f"link delete {name}")
+            if self._subnet.is_loopback:
+                _ip(WHOLE_LOOPBACK)
 
     def _create_bridge(self) -> None:
         self._remove_bridge()
@@ -362,10 +369,12 @@ class Embedded(SshCluster[_Running]):
             "link set lo up",
             # Without a MAC address the bridge takes that of a port, which changes at a reboot.
             "link add br0 address 02:01:00:00:00:01 type bridge forward_delay 0",
-            f"addr add {self._subnet.clients}/{PREFIX_LENGTH} dev br0",
-            f"addr add {self._subnet.control}/{PREFIX_LENGTH} dev br0",
+            f"addr add {self._subnet.clients}/{self._subnet.mask_length} dev br0 scope global",
+            f"addr add {self._subnet.control}/{self._subnet.mask_length} dev br0 scope global",
             "link set br0 up",
         )
+        if self._subnet.is_loopback:
+            _route_loopback()
 
     def _create_facets(self, topology: Topology, *, real_clock: bool) -> None:
         """Create all facets anew, without any active fault.
@@ -409,6 +418,7 @@ class Embedded(SshCluster[_Running]):
             node: HostPlan(
                 node=node,
                 address=address,
+                mask_length=self._subnet.mask_length,
                 number=number,
                 folder=state.path / node,
                 as_root=not is_inside(),
@@ -624,6 +634,16 @@ def _hosts_file(addresses: Mapping[str, str], clients: str) -> str:
     lines = ["127.0.0.1 localhost", "::1 localhost", f"{clients} controller"]
     lines += [f"{address} {node}" for node, address in addresses.items()]
     return "\n".join(lines) + "\n"
+
+
+def _route_loopback() -> None:
+    """Let loopback subnets leave the calling thread's network by its bridge. Raises: SetupError."""
+    # It mounts /proc anew, since a container may have /proc/sys read-only.
+    done = run_tool(("unshare", "--pid", "--fork", "--mount-proc", "sh", "-c", ALLOW_LOOPBACK))
+    if done.returncode != 0:
+        message = f"the hosts cannot have loopback addresses: {first_error(done)}"
+        raise SetupError(message, advice="use pytest --cluster embedded")
+    _ip(*HALVE_LOOPBACK)
 
 
 def _ip(*lines: str) -> None:

@@ -38,7 +38,6 @@ BOOT_LIMIT_S = 30.0
 DEATH_LIMIT_S = 10.0
 # The exit status with which an init process asks to be booted again.
 REBOOT_STATUS = 42
-PREFIX_LENGTH = 16
 VETH = re.compile(r"^h\d+g\d+$")
 """Names of `HostProcess.interface`."""
 _LOG_LINES = 5
@@ -78,6 +77,7 @@ class HostPlan:
 
     node: str
     address: str
+    mask_length: int = 16
     number: int
     folder: Path
     as_root: bool = True
@@ -116,7 +116,7 @@ class HostProcess:
             *("setpriv", "--pdeathsig", "KILL", "--bounding-set", _DROPPED_CAPABILITIES),
             *("unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork"),
             *("--kill-child=KILL", "/bin/sh", str(boot)),
-            *(plan.node, f"{plan.address}/{PREFIX_LENGTH}", str(plan.folder)),
+            *(plan.node, f"{plan.address}/{plan.mask_length}", str(plan.folder)),
             *(() if plan.as_root else ("userxattr",)),
         )
         environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}

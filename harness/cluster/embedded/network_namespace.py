@@ -34,27 +34,6 @@ _SIOCSIFFLAGS = 0x8914
 _IFF_UP = 1
 
 
-@dataclass(frozen=True, slots=True)
-class Subnet:
-    """The addresses of one cluster."""
-
-    number: int = 0
-
-    @property
-    def clients(self) -> str:
-        """The address that all clients share."""
-        return f"10.77.{self.number}.1"
-
-    @property
-    def control(self) -> str:
-        """The address from which the controller logs in to the hosts."""
-        return f"10.77.{self.number}.2"
-
-    def list_nodes(self, count: int) -> dict[str, str]:
-        """Return the address of each node."""
-        return {f"n{n}": f"10.77.{self.number}.{n + 10}" for n in range(1, count + 1)}
-
-
 @dataclass(slots=True)
 class _ProgramNetwork:
     """The private network of this program; `inside` and `outside` are namespace descriptors."""

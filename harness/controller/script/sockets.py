@@ -138,7 +138,8 @@ class SocketLender:
         except HarnessError:  # the node is down
             return set()
         sockets = parse_tcp_table(listed.stdout.decode(errors="replace"))
-        return {it.port for it in sockets if it.is_exposed}
+        own = self.cluster.topology.addresses[node]  # which may be a loopback address
+        return {it.port for it in sockets if it.is_exposed or it.host == own}
 
     def _refuses(self, node: str, port: int) -> bool:
         with socket.socket() as probe:

@@ -1,40 +1,42 @@
 """The addresses at which a test's own drivers reach the nodes.
 
 The problem: the nodes know each other by their *peer addresses*, which may exist only in a private
-network. In the test's network they belong to other machines. And a driver should see what it would
-on a real network: a `connect` that times out, keepalive, and the addresses that nodes advertise.
+network. And a driver should see what it would on a real network: a `connect` that times out,
+keepalive, and the addresses that nodes advertise.
 
 The method: if the test is in the network of the run's clients, it gets the peer addresses, and the
 cluster is *direct*. Otherwise it gets a loopback address for each node, which leads nowhere else.
+For a test in the machine's network, embedded hosts have these as their peer addresses (`sites.py`).
+Other nodes get them as *aliases*, which they learn too (`cluster/agent/faults/aliases.py`).
 
 - A Python socket that connects to either address passes `socket_hooks.py`. It is redirected to the
   peer address, and moved into the nodes' network (`handover.py`). If that fails it is stopped, and
   the run is unknown, since the test may take the error for one of the system.
-- Drivers in C and other programs meet a `Relay` at the loopback address. Nothing can stop them from
-  dialing a peer address, so guards name that mistake where it shows.
-- The nodes learn the loopback addresses too (`cluster/agent/faults/aliases.py`).
+- Drivers in C and other programs meet a `Relay` at the loopback address. Their connection is a
+  *stray* if it goes to a peer address at which the relay cannot listen. That too makes the run
+  unknown.
 
 A driver may outlive its cluster. So addresses that a test has learned refuse it from then on.
 """
 
 import errno
 import os
-import re
 import socket
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from splitbrain.cluster.embedded.network_namespace import Subnet, is_program_private
+from splitbrain.cluster.embedded.network_namespace import is_program_private
+from splitbrain.cluster.embedded.subnet import Subnet
 from splitbrain.controller.background import repeating
 from splitbrain.core import script
 from splitbrain.core.errors import UsageError
 from splitbrain.core.scenario import Inject
 from splitbrain.core.script import ClusterDescription, Remark, ScriptStep, UseAddress
 from splitbrain.pytest_plugin.steps import handover, socket_hooks
-from splitbrain.pytest_plugin.steps.relay import Relay, claiming_loopback
-from splitbrain.pytest_plugin.steps.sites import Site
+from splitbrain.pytest_plugin.steps.relay import Relay
+from splitbrain.pytest_plugin.steps.sites import Site, reserving_subnet
 from splitbrain.pytest_plugin.steps.socket_hooks import (
     LOCALHOST,
     get_subnet,
@@ -84,34 +86,42 @@ class Addresses:
         self._is_polling = False
         self._is_closed = False
         self._aliases: dict[str, str] = {}
-        """The loopback address of each node, once the test has asked for one."""
+        """The alias of each node, once the test has asked for one."""
         self._node_by_alias: dict[str, str] = {}
         self._forwards: dict[int, tuple[str, int]] = {}
         """By a port of localhost, the node and the port to which it leads."""
         self._announced_nodes: set[str] = set()
         self._remarks: dict[Remark, None] = {}
         self._relay = Relay(folder, self._peer_addresses)
+        sockets = () if self._is_direct else list_tcp_sockets()
+        self._earlier_connections = {(it.port, it.peer_host, it.peer_port) for it in sockets}
+        """The kernel lists a closed one for a minute, also one to an earlier cluster."""
 
         # Embedded hosts have a subnet to themselves, so a floating address in it is theirs too.
         # Other nodes may share theirs with machines that other tests need.
-        own_subnet = get_subnet(Subnet(site.subnet).clients)
+        subnet = Subnet(site.subnet)
+        own_subnet = subnet.prefix
         self._owned_hosts = {
             own_subnet if get_subnet(host) == own_subnet else host
             for host in self._node_by_peer_address.keys() - {LOCALHOST}
         }
+        self._is_on_loopback = subnet.is_loopback and self._owned_hosts == {own_subnet}
+        self._relays_peers = False
         if not self._is_direct:
             socket_hooks.install_audit_hook()
             host_owners.update(dict.fromkeys(self._owned_hosts, self))
         # In `driver.connect((cluster.address(node), port))`, Python looks `connect` up first.
         if description.network is not None:
             socket_hooks.install_redirection()
+        if site.is_known:  # drivers of the replaced cluster go on
+            self._expect_drivers()
 
     def prepare_use(self, node: str, *, by_alias: bool) -> UseAddress | None:
         """Return the step that tells the run of a driver for a node, unless it knows everything."""
         with self._lock:
             # A direct cluster keeps the loopback addresses of the one that it replaces.
             needs_aliases = by_alias and (not self._is_direct or bool(self._site.relayed_nodes))
-            is_first = needs_aliases and not self._aliases
+            is_first = needs_aliases and not (self._aliases or self._is_on_loopback)
             if is_first:
                 self._claim_aliases()
             self.used_nodes[node] = None
@@ -129,17 +139,18 @@ class Addresses:
 
     def open(self, node: str) -> str:
         """Return a host at which a node can be reached, after `prepare_use`. Raises: UsageError."""
-        if not self._aliases:
-            return self.reveal_peer_address(node)
-        self._begin_polling()
-        for guard in self._relay.open(node, self._aliases[node]):
-            self._warn(guard)
-        self._site.relayed_nodes.add(node)
-        return self._aliases[node]
+        host = self._aliases.get(node) or self._peer_addresses[node]
+        self._expect_drivers()
+        if self._aliases or self._relays_peers:
+            self._begin_polling()
+            for guard in self._relay.open(node, host):
+                self._warn(guard)
+            self._site.relayed_nodes.add(node)
+        return host
 
     def forward(self, node: str, port: int, local_port: int) -> None:
         """Let a port of localhost lead to a port of a node. Raises: UsageError."""
-        self._site.is_known = True
+        self._expect_drivers()
         with self._lock:
             if self._forwards.get(local_port) == (node, port):
                 return
@@ -154,9 +165,7 @@ class Addresses:
 
     def reveal_peer_address(self, node: str) -> str:
         """Return the address by which the nodes know a node."""
-        self._site.is_known = True
-        if not self._is_direct:
-            self._begin_polling()
+        self._expect_drivers()
         return self._peer_addresses[node]
 
     def follow_step(self, step: ScriptStep) -> None:
@@ -166,8 +175,7 @@ class Addresses:
 
     def collect_remarks(self) -> list[Remark]:
         """Return what the run must report about the test's drivers."""
-        if self._is_polling:
-            self._look_for_strays()
+        self._follow_connections()
         # A driver that the hooks do not see may have talked to another program.
         problems = [Remark(problem, spoils_test=True) for problem in self._relay.problems]
         return [*problems, *self._remarks.copy()]
@@ -211,29 +219,30 @@ class Addresses:
         elif get_subnet(host) not in map(get_subnet, self._node_by_alias):
             self._hand_over(driver, host)
 
-    def expect_program(self, words: Sequence[object]) -> None:
+    def expect_program(self) -> None:
         is_test = threading.current_thread() is self._thread and os.getpid() == self._process
-        if self._is_closed or not is_test:
-            return
-        self._relay.refresh()
-        hosts = _find_hosts(" ".join(map(str, words)))
-        peers = hosts & self._node_by_peer_address.keys()
-        # A program that connects to loopback may only pass a peer address on to its node.
-        connects_to_loopback = any(host.startswith("127.") for host in hosts - peers)
-        if peers and not (self._is_direct or connects_to_loopback):
-            self._warn(self._explain_stray(min(peers)))
+        if is_test and not self._is_closed:
+            self._relay.refresh()
 
-    def note_error(self, text: str) -> None:
-        """Look at the error that ends the block, in which a driver in C may name a peer address."""
-        if not self._is_direct and "network is unreachable" in text.lower():
-            self._note_strays(_find_hosts(text))
+    def _expect_drivers(self) -> None:
+        """Prepare for a driver that knows one node, and may learn from it of all the others."""
+        self._site.is_known = True
+        if self._is_direct or os.getpid() != self._process:
+            return
+        with self._lock:
+            if self._is_on_loopback and not (self._relays_peers or self._is_closed):
+                self._relays_peers = True
+                self._relay.open_peer_addresses()
+        self._begin_polling()
 
     def _claim_aliases(self) -> None:
         if len(self._peer_addresses) > _MOST_NODES:
             message = f"at most {_MOST_NODES} nodes can be reached from outside of their network"
             raise UsageError(message, advice="use pytest --cluster embedded")
-        subnet = self._cleanup.enter_context(claiming_loopback(self._site))
-        self._site.is_known = True
+        site = self._site.aliases = self._site.aliases or Site()
+        self._cleanup.enter_context(reserving_subnet(site, is_loopback=True))
+        self._site.is_known = site.is_known = True
+        subnet = Subnet(site.subnet).prefix
         self._aliases = {node: f"{subnet}.{at}" for at, node in enumerate(self._peer_addresses, 1)}
         self._node_by_alias = {alias: node for node, alias in self._aliases.items()}
         host_owners[subnet] = self
@@ -269,29 +278,37 @@ class Addresses:
     def _begin_polling(self) -> None:
         def poll() -> None:
             self._relay.poll()
-            self._look_for_strays()
+            self._follow_connections()
 
         with self._lock:
             if not (self._is_polling or self._is_closed):
                 self._is_polling = True
                 self._cleanup.enter_context(repeating(poll, POLL_S, name="ports of nodes"))
 
-    def _look_for_strays(self) -> None:
-        """Note the connections to peer addresses that exist in the test's own network."""
-        if not self._is_direct:
-            self._note_strays({it.peer_host for it in list_tcp_sockets() if it.is_in_use})
-
-    def _note_strays(self, hosts: set[str]) -> None:
-        for host in sorted(hosts & self._node_by_peer_address.keys()):
-            self._remarks[Remark(self._explain_stray(host))] = None
-
-    def _explain_stray(self, host: str) -> str:
-        return (
-            f"a driver in C or another program cannot reach {self._node_by_peer_address[host]} at "
-            f"{host}, which here may be somebody else's; give it cluster.address(node), or, if it "
-            "follows the addresses that nodes advertise, use pytest --cluster embedded"
-        )
-
-
-def _find_hosts(text: str) -> set[str]:
-    return set(re.findall(r"\d+(?:\.\d+){3}", text))
+    def _follow_connections(self) -> None:
+        """Note the connections to peer addresses in the test's own network, also closed ones."""
+        if self._is_direct:
+            return
+        sockets = list_tcp_sockets()
+        taken_ports = {it.port for it in sockets if it.is_wildcard}
+        for it in sockets:
+            node = self._node_by_peer_address.get(it.peer_host)
+            if node is None or (it.port, it.peer_host, it.peer_port) in self._earlier_connections:
+                continue
+            if not self._is_on_loopback:
+                text = (
+                    f"a driver in C or another program cannot reach {node} at {it.peer_host}, "
+                    "which here may be somebody else's; give it cluster.address(node), and let it "
+                    "follow no address that nodes advertise"
+                )
+                # From a private network it has reached nobody.
+                self._remarks[Remark(text, spoils_test=not is_program_private())] = None
+            elif (it.peer_host, it.peer_port) in self._relay.served:
+                self.used_nodes[node] = None
+            elif it.peer_port in taken_ports:
+                text = (
+                    f"a driver in C or another program has not reached port {it.peer_port} of "
+                    f"{node}, but a program of this machine that listens on it at all addresses; "
+                    "stop that, or use pytest --cluster embedded"
+                )
+                self._remarks[Remark(text, spoils_test=True)] = None

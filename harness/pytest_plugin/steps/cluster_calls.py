@@ -157,7 +157,7 @@ class ClusterCalls(OperatingCalls):
     def peer_address(self, node: str) -> str:
         """Return the address by which the nodes know a node, as for their configuration.
 
-        Python's sockets reach it too. Give a driver in C or another program `address` instead.
+        It is the one that they advertise. Give a driver `address`, which is often the same.
         node: its name, or a role that only it has.
         """
         node = self._resolve_role(node)

@@ -251,8 +251,6 @@ class Connection:
         if error is None:
             self.report_mistakes(line)
         else:
-            if self.addresses is not None:
-                self.addresses.note_error(error)
             self._report_drivers(line)
         self._ask(End(error), line)
 
@@ -261,8 +259,9 @@ class Connection:
             self._ask(step, line or find_calling_line(), BY_DRIVER)
 
     def _report_drivers(self, line: SourceLine) -> None:
+        remarks = self.addresses.collect_remarks() if self.addresses else ()  # may find drivers
         self._announce_drivers(line)
-        for remark in self.addresses.collect_remarks() if self.addresses else ():
+        for remark in remarks:
             if remark not in self._reported_remarks:
                 self._reported_remarks.add(remark)
                 self._ask(remark, line)

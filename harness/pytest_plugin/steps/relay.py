@@ -12,7 +12,8 @@ No kernel reports that a port has opened, and only root can listen on all ports 
 `refresh` must be called whenever the node's ports may have changed.
 
 A program of this machine that listens on all addresses also gets the connections to 127.x.y.z. The
-relay cannot bind such a port, and that is how it finds out.
+relay cannot bind such a port, and that is how it finds out. That is an error only for an address
+that the test has asked for: a Python socket reaches the node all the same.
 """
 
 import errno
@@ -22,8 +23,8 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Collection, Mapping
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -35,14 +36,10 @@ from splitbrain.controller.script import relay_process
 from splitbrain.controller.script.borrowing import asking_run
 from splitbrain.controller.script.sockets import AskPorts, Ports, read_to_end
 from splitbrain.core.errors import UsageError
-from splitbrain.pytest_plugin.steps.sites import Site
 from splitbrain.pytest_plugin.steps.socket_hooks import LOCALHOST
 from splitbrain.util.import_path import copy_import_path
 from splitbrain.util.linux import list_tcp_sockets
 
-_FIRST_BLOCK = 64 * 256
-_BLOCK_COUNT = 190 * 256
-"""The relays use 127.64.0.z to 127.253.255.z. Other programs prefer lower addresses."""
 _REST_FACTOR = 4
 """How many times as long as a poll has taken the nodes are then left alone."""
 _ALTERNATIVES = "give a Python driver cluster.peer_address(node), or use pytest --cluster embedded"
@@ -54,7 +51,9 @@ Endpoint = tuple[str, int]
 class _Node:
     name: str
     alias: str | None = None
-    """Its loopback address, once the test has got it."""
+    """Its loopback address, once a driver may know it."""
+    is_promised: bool = False
+    """Whether the test has got that address as one at which any driver reaches the node."""
     forwards: dict[int, int] = field(default_factory=dict)
     """By a port of localhost, the node's port to which it leads."""
     listeners: dict[int, dict[Endpoint, socket.socket]] = field(default_factory=dict)
@@ -76,6 +75,8 @@ class Relay:
     def __init__(self, folder: Path, peer_addresses: Mapping[str, str]) -> None:
         self.problems: dict[str, None] = {}
         """In order, why ports could not be relayed after the test had got their address."""
+        self.served: set[Endpoint] = set()
+        """Where it has ever listened."""
         self._folder = folder
         self._peer_addresses = peer_addresses
         self._nodes = {name: _Node(name) for name in peer_addresses}
@@ -90,18 +91,25 @@ class Relay:
         node = self._nodes[name]
         self._start_process()
         with node.lock:
-            is_new = node.alias is None
-            node.alias = alias
+            earlier, node.alias = node.alias, alias
             for problem in self._refresh_node(node).values():
-                if is_new:
+                if earlier is None:
                     node.alias = None
                     self._close_listeners(node)
                 raise UsageError(problem)
+            node.is_promised = True
             return [
                 f"drivers in C and other programs cannot reach port {port} of {name}, since only "
                 f"root may listen on it here; use cluster.forward, {_ALTERNATIVES}"
                 for port in sorted(node.privileged_ports)
             ]
+
+    def open_peer_addresses(self) -> None:
+        """Listen at the address of each node, as far as possible. They must be on loopback."""
+        self._start_process()
+        for node in self._nodes.values():
+            node.alias = self._peer_addresses[node.name]
+        self.refresh()
 
     def forward(self, name: str, port: int, local_port: int) -> None:
         """Listen on a port of localhost for a port of a node. Raises: UsageError."""
@@ -116,7 +124,7 @@ class Relay:
         self._start_process()
         with node.lock:
             node.forwards[local_port] = port
-            self.problems |= dict.fromkeys(self._refresh_node(node).values())
+            self._note_problems(node, self._refresh_node(node))
 
     def prepare_port(self, name: str, port: int) -> None:
         """Catch up with a port to which a driver is about to connect. Raises: OSError."""
@@ -130,8 +138,8 @@ class Relay:
         """Follow the ports of the nodes that the test uses."""
         used = [node for node in self._nodes.values() if node.alias or node.forwards]
         tasks = [in_background(partial(self._refresh_node, node), "ports") for node in used]
-        for task in tasks:
-            self.problems |= dict.fromkeys(task.result().values())
+        for node, task in zip(used, tasks, strict=True):
+            self._note_problems(node, task.result())
 
     def poll(self) -> None:
         """Refresh, unless the nodes need a rest: the commands would keep a slow machine busy."""
@@ -147,6 +155,11 @@ class Relay:
         for node in self._nodes.values():
             self._close_listeners(node)
         self._cleanup.close()
+
+    def _note_problems(self, node: _Node, problems: Mapping[Endpoint, str]) -> None:
+        for (host, _), problem in problems.items():
+            if node.is_promised or host == LOCALHOST:
+                self.problems[problem] = None
 
     def _refresh_node(self, node: _Node, further: Collection[int] = ()) -> dict[Endpoint, str]:
         """Listen where a node does. Return a line for each endpoint that cannot be relayed."""
@@ -172,7 +185,7 @@ class Relay:
                         self._listen(node, port, endpoint, is_open=port in ports.open)
                     except OSError as error:
                         # Being denied a port does not tell whether another program has it.
-                        if error.errno == errno.EACCES and not _is_exposed(endpoint[1]):
+                        if error.errno == errno.EACCES and not _is_taken(endpoint[1]):
                             node.privileged_ports.add(port)
                         else:
                             problems[endpoint] = _explain_failed_bind(node, endpoint, error)
@@ -185,6 +198,7 @@ class Relay:
         with ExitStack() as undo:
             listener = undo.enter_context(_bind(endpoint))
             if is_open:
+                self.served.add(endpoint)
                 listener.listen(socket.SOMAXCONN)
                 target = relay_process.Target(node.name, self._peer_addresses[node.name], port)
                 message = json.dumps(target).encode()
@@ -219,30 +233,6 @@ class Relay:
                     _stop_listening(listener)
 
 
-@contextmanager
-def claiming_loopback(site: Site) -> Iterator[str]:
-    """Yield the first three numbers of loopback addresses that no other relay has.
-
-    The claim is an abstract Unix socket. Like an address, its name exists once in each network, and
-    the kernel frees it when its process dies. The search begins at a place that depends on the
-    site, so a driver that has outlived its cluster is unlikely to meet another.
-    """
-    with socket.socket(socket.AF_UNIX) as claim:
-        for block in range(site.loopback_block, site.loopback_block + _BLOCK_COUNT):
-            second, third = divmod(_FIRST_BLOCK + block % _BLOCK_COUNT, 256)
-            subnet = f"127.{second}.{third}"
-            try:
-                claim.bind(f"\0splitbrain-{subnet}")
-            except OSError:
-                continue
-            site.loopback_block = block
-            yield subnet
-            return
-    raise UsageError(
-        "no loopback addresses can be reserved", advice="use pytest --cluster embedded"
-    )
-
-
 def _bind(endpoint: Endpoint, family: int = socket.AF_INET) -> socket.socket:
     with ExitStack() as undo:
         bound = undo.enter_context(socket.socket(family))
@@ -253,8 +243,8 @@ def _bind(endpoint: Endpoint, family: int = socket.AF_INET) -> socket.socket:
     return bound
 
 
-def _is_exposed(port: int) -> bool:
-    return any(it.port == port and it.is_exposed for it in list_tcp_sockets())
+def _is_taken(port: int) -> bool:
+    return any(it.port == port and it.is_wildcard for it in list_tcp_sockets())
 
 
 def _stop_listening(listener: socket.socket) -> None:

@@ -9,7 +9,7 @@ Neither touches a connection to any other place. Drivers in C and other programs
 
 import socket
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, wraps
 from socket import gethostbyname  # a test may replace the attribute of the module
@@ -32,8 +32,8 @@ class Owner(Protocol):
     def admit(self, driver: socket.socket, host: str, port: int) -> None:
         """Prepare for a socket that is about to send to one of its addresses, or raise OSError."""
 
-    def expect_program(self, words: Sequence[object]) -> None:
-        """Prepare for a program that is about to start with these arguments."""
+    def expect_program(self) -> None:
+        """Prepare for a program that is about to start."""
 
 
 host_owners: dict[str, Owner] = {}
@@ -91,9 +91,8 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
             if owner := _find_owner(host):
                 owner.admit(driver, host, port)
     elif event in ("subprocess.Popen", "os.system"):
-        words = arguments if event == "os.system" else arguments[1]
         for owner in {*host_owners.copy().values(), *port_owners.copy().values()}:
-            owner.expect_program(words)
+            owner.expect_program()
 
 
 def _read_destination(driver: socket.socket, address: object) -> tuple[str, int] | None:

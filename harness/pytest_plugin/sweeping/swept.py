@@ -24,6 +24,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.findings.accepted import read_accepted
 from splitbrain.pytest_plugin import cluster_option
 from splitbrain.pytest_plugin.runner import Runner
+from splitbrain.pytest_plugin.steps.sites import draw_shared_addresses
 from splitbrain.pytest_plugin.suite_attachment import get_attachment
 from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.pytest_plugin.sweeping import names
@@ -159,7 +160,8 @@ def _make_session(item: pytest.Item, isolation: Isolation) -> Session:
     # As a command, pytest has no working directory in its path, whose files could hide libraries.
     arguments = [] if _is_run_as_module(config) else ["-P"]
     arguments += ["-m", "pytest", *given[:end], *added, *given[end:]]
-    return Session(arguments, {names.SERVED_TEST: served.decode()}, config.invocation_params.dir)
+    variables = {names.SERVED_TEST: served.decode(), **draw_shared_addresses()}
+    return Session(arguments, variables, config.invocation_params.dir)
 
 
 def _is_run_as_module(config: pytest.Config) -> bool:

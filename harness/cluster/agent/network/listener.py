@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from .. import processes
 from ..paths import read_text
+from .loopback import stays_on_node
 
 OWN_NETWORK = Path("/proc/net")
 # The state TCP_LISTEN, as /proc/net/tcp prints it.
@@ -28,7 +29,7 @@ class Endpoint(NamedTuple):
 
     @property
     def is_loopback(self) -> bool:
-        return self.address.startswith("127.") or self.address == "::1"
+        return stays_on_node(self.address)
 
 
 class Socket(NamedTuple):

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from .. import paths
+from .loopback import stays_on_node
 
 DISCARD_PORT = 9
 _REACH_LIMIT_S = 0.3
@@ -110,11 +111,11 @@ def addresses(_request: dict[str, Any]) -> dict[str, Any]:
 
 
 def ipv4_addresses(network: Path = Path("/proc/net")) -> set[str]:
-    """Return the IPv4 addresses of a network namespace, given as /proc/PID/net, but not 127.*."""
+    """Return the IPv4 addresses of a network namespace, given as /proc/PID/net, except loopback."""
     # fib_trie lists an own address as a line "|-- ADDRESS", with "/32 host LOCAL" below it.
     local = r"\|-- ([\d.]+)\n(?: +/.*\n)*? +/32 host LOCAL"
     local_addresses = re.findall(local, paths.read_text(network / "fib_trie"))
-    return {address for address in local_addresses if not address.startswith("127.")}
+    return {address for address in local_addresses if not stays_on_node(address)}
 
 
 def _socket_to(address: str) -> socket.socket:
