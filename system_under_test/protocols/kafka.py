@@ -9,12 +9,12 @@ import socket
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
 from itertools import count
 from typing import Any, ClassVar, Literal
 
 from confluent_kafka.admin import AdminClient
 
-from splitbrain.cluster.agent.network.loopback import stays_on_node
 from splitbrain.core.errors import SetupError
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
@@ -104,7 +104,12 @@ class KafkaProtocol(KnownProtocol):
 def _is_usable_host(advertised_host: str, broker_address: str) -> bool:
     """Return whether a name resolves, and to loopback only if the broker is on this machine."""
     try:
-        is_loopback = stays_on_node(socket.gethostbyname(advertised_host))
+        is_loopback = _is_own_loopback(advertised_host)
+        return not is_loopback or _is_own_loopback(broker_address)
     except OSError:
         return False
-    return not is_loopback or broker_address == "localhost" or stays_on_node(broker_address)
+
+
+def _is_own_loopback(host: str) -> bool:
+    # Embedded hosts may have their addresses in the other half of 127.0.0.0/8.
+    return ip_address(socket.gethostbyname(host)) in ip_network("127.0.0.0/9")
