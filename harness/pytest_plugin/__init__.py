@@ -43,6 +43,7 @@ from splitbrain.pytest_plugin.suite_collector import SuiteCollector
 from splitbrain.pytest_plugin.suite_store import find_chosen_store, retire_index
 from splitbrain.pytest_plugin.sweeping import hooks as sweeping
 from splitbrain.pytest_plugin.sweeping.names import SERVED_TEST
+from splitbrain.pytest_plugin.unseen_results import UNSEEN, UnseenResults
 
 if TYPE_CHECKING:
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
@@ -131,6 +132,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
     config.addinivalue_line("markers", "embedded: brings up hosts, for which it needs root")
     config.pluginmanager.register(OutcomeHooks())
+    config.pluginmanager.register(config.stash.setdefault(UNSEEN, UnseenResults()))
     config.pluginmanager.register(SuiteCollector(config))
     config.pluginmanager.register(sites)
     config.pluginmanager.register(OutputPlugin())

@@ -11,6 +11,9 @@ the test.
 A guard that the test's own call notices is raised in that call. One that the run or another thread
 notices is *deferred*, until the block is left or else the test's setup, call or teardown ends.
 
+What no right test does is no guard, but a *mistake*, and fails whatever the filters say. One that
+cannot be raised where it is made is deferred in the same way.
+
 Like Python's filters, the lists of guards belong to the process, which runs one test at a time.
 """
 
@@ -37,6 +40,7 @@ _OWN_FILTER = "(?#splitbrain)"
 _AT_LINE = re.compile(r"([^\s:]+):(\d+): (.*)", re.DOTALL)
 
 _deferred: list[str] = []
+_deferred_mistakes: list[str] = []
 _checks: dict[int, Callable[[], str | None]] = {}
 _stopped_lines: set[str] = set()
 """Where a guard has raised. What such a line has left undone is no second mistake."""
@@ -60,35 +64,62 @@ def defer_guards(texts: Iterable[str]) -> None:
     _deferred.extend(texts)
 
 
+def defer_mistake(text: str, line: SourceLine) -> None:
+    """Keep a certain mistake for `raise_deferred_guards`. It replaces the guards of its line."""
+    _deferred_mistakes.append(f"{line}: {text}")
+    _stopped_lines.add(str(line))
+
+
 def drop_deferred_guards() -> None:
     """Forget the deferred guards, which belong to an example that Hypothesis has given up."""
     _deferred.clear()
+    _deferred_mistakes.clear()
 
 
 def defer_check(key: int, check: Callable[[], str | None]) -> None:
-    """Ask a function for a guard when the test ends. It replaces an earlier one with this key."""
+    """Ask a function for a mistake when the test ends. It replaces an earlier one with this key."""
     _checks[key] = check
 
 
-def _run_checks() -> None:
-    defer_guards([text for key in [*_checks] if (text := _checks.pop(key)())])
+@contextmanager
+def _ending_with_checks() -> Iterator[None]:
+    try:
+        yield
+    finally:
+        mistakes = dict.fromkeys(text for key in [*_checks] if (text := _checks.pop(key)()))
+        _for_report.update(mistakes)  # for the case that the test has an exception of its own
+    if mistakes:
+        pytest.fail("\n".join(mistakes), pytrace=False)
 
 
 def raise_deferred_guards() -> None:
-    """Warn of each deferred guard. Raises: one GuardWarning for all of them under strictness."""
+    """Warn of each deferred guard.
+
+    Raises: one UsageError for all mistakes, or one GuardWarning for all guards under strictness.
+    """
     texts = [_deferred.pop(0) for _ in range(len(_deferred))]
     errors = []
     for text in dict.fromkeys(texts):
-        found = _AT_LINE.fullmatch(text)
-        file, number, message = found.groups() if found else ("splitbrain", "0", text)
+        file, number, message = _split(text)
         if f"{file}:{number}" in _stopped_lines:
             continue
         try:
-            _warn(message, file, int(number), shown=text)
+            _warn(message, file, number, shown=text)
         except GuardWarning:
             errors.append(text)
+
+    mistakes = dict.fromkeys(_deferred_mistakes.pop(0) for _ in range(len(_deferred_mistakes)))
+    _for_report.update(mistakes)  # for the case that the test has an exception of its own
+    if mistakes:
+        raise UsageError("\n".join(mistakes))
     if errors:
         raise GuardWarning("\n".join(errors))
+
+
+def _split(text: str) -> tuple[str, int, str]:
+    """Return the file, the number of the line and the message of a guard."""
+    found = _AT_LINE.fullmatch(text)
+    return (found[1], int(found[2]), found[3]) if found else ("splitbrain", 0, text)
 
 
 def _warn(message: str, file: str, number: int, *, shown: str) -> None:
@@ -161,28 +192,31 @@ class GuardHooks:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """Raise the guards that the test has deferred."""
-        with self.ending_with_guards(item):
+        with self.ending_with_guards(item), _ending_with_checks():
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
         """Raise the guards that the test's fixtures have deferred."""
-        with self.ending_with_guards(item):
+        with self.ending_with_guards(item), _ending_with_checks():
             yield
 
     @contextmanager
     def ending_with_guards(self, item: pytest.Item) -> Iterator[None]:
-        """Raise the deferred guards afterwards, and put all guards into the test's row."""
+        """Raise the deferred guards afterwards. Those that do not fail the test go into its row."""
+        failure = ""
         try:
             yield
-            _run_checks()
             raise_deferred_guards()
+        except (UsageError, pytest.fail.Exception) as error:
+            failure = str(error)
+            raise
         finally:
-            _run_checks()
-            with suppress(GuardWarning):  # the test's own exception says more
+            with suppress(UsageError):  # the test's own exception says more
                 raise_deferred_guards()
-            if _for_report and self._is_enabled:
-                item.stash.setdefault(RECORDING, Recording()).warnings.extend(_for_report)
+            untold = [text for text in _for_report if _split(text)[2] not in failure]
+            if untold and self._is_enabled:
+                item.stash.setdefault(RECORDING, Recording()).warnings.extend(untold)
             _for_report.clear()
             _registry.clear()
             _stopped_lines.clear()

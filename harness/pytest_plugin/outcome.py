@@ -4,10 +4,10 @@ The problem: a block raises its verdict, so that a test can expect it and Hypoth
 But an exception can get lost. Hypothesis ignores what an abandoned example raises, a thread or task
 only prints it, and unittest replaces that of a teardown.
 
-The method: the block also records each verdict that it raises. The traceback of an exception begins
-at the frame that has caught it, so afterwards we can tell who that was. If it was the test, by
-`pytest.raises`, `except` or a helper, the test has expected the verdict. Otherwise the verdict
-becomes the exception of the report, before pytest applies marks such as `xfail`.
+The method: the block also records each verdict that it raises, and `lost_errors.py` tells who has
+caught it. If it was the test, by `pytest.raises`, `except` or a helper, the test has expected the
+verdict. Otherwise the verdict becomes the exception of the report, before pytest applies marks such
+as `xfail`. So does a verdict that was returned, and that nobody has read.
 """
 
 from collections.abc import Callable, Generator
@@ -16,41 +16,50 @@ from functools import partial
 
 import pytest
 
-from splitbrain.core.errors import GuardWarning
-from splitbrain.pytest_plugin.guards import HOOKS, defer_guards
+from splitbrain.core.errors import UsageError
+from splitbrain.pytest_plugin.guards import HOOKS
 from splitbrain.pytest_plugin.recording import RECORDING, RaisedVerdict
-from splitbrain.pytest_plugin.tasks import is_unretrieved
+from splitbrain.pytest_plugin.unseen_results import UNSEEN, fail_for
 
 __tracebackhide__ = True
 
 ENDS_OF_SESSION = (KeyboardInterrupt, pytest.exit.Exception)
-_NOTES_BY_MODULE = {
-    "threading": "a thread of the test has raised this",
-    "_pytest.runner": "a fixture has raised this",
-    "_pytest.fixtures": "a fixture has raised this",
-}
-"""The modules that catch an exception on nobody's behalf."""
-_RUN_POOLS = ("concurrent.futures.thread", "multiprocessing.pool", "asyncio.threads")
+_RUN_FIXTURES = ("_pytest.runner", "_pytest.fixtures")
 
 
 class OutcomeHooks:
     """The pytest plug-in that keeps a test from passing if the verdict of its run was lost."""
 
+    _is_test_running = False
+    """Whether a test's function was called and has not returned. A report is then a subtest's."""
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_call(self) -> Generator[None]:
+        """Note when the test's function is over."""
+        self._is_test_running = True
+        try:
+            return (yield)
+        finally:
+            self._is_test_running = False
+
     # Not a wrapper, and not `tryfirst`: so it runs after unittest has set the test's exception,
     # and before pytest turns that into a report.
     def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> None:
         """Fail a test that would pass or be skipped, although it has never seen its verdict."""
-        for verdict in _take_verdicts(item):
-            if call.excinfo is not None and not is_skip(call.excinfo.value):
-                return
+        if self._is_test_running or (call.when == "setup" and call.excinfo is None):
+            return  # the test may still look
+        verdicts = _take_verdicts(item)
+        unseen = item.config.stash[UNSEEN].take_due(item, is_call=call.when == "call")
+        if call.excinfo is not None and not is_skip(call.excinfo.value):
+            return
+
+        for verdict in verdicts:
             if note := _explain_loss(verdict):
                 verdict.error.add_note(note)
                 call.excinfo = pytest.ExceptionInfo.from_exception(verdict.error)
-            elif _find_catcher(verdict) in _RUN_POOLS:
-                # The test may have looked at the future's `exception()`, which leaves no trace.
-                headline = str(verdict.error).partition("\n")[0]
-                text = f"a block in a thread pool has raised `{headline}`; ask for its result"
-                continue_phase(item, call, partial(defer_guards, [text]))
+                return
+        if unseen:
+            call.excinfo = pytest.CallInfo.from_call(partial(fail_for, unseen), call.when).excinfo
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
@@ -74,7 +83,7 @@ def continue_phase(
 
     def act() -> None:
         # An exception of the test says more than a guard.
-        quieting = nullcontext() if call.excinfo is None else suppress(GuardWarning)
+        quieting = nullcontext() if call.excinfo is None else suppress(UsageError)
         with quieting, item.config.stash[HOOKS].ending_with_guards(item):
             action()
 
@@ -96,18 +105,11 @@ def _take_verdicts(item: pytest.Item) -> list[RaisedVerdict]:
     return [] if recording is None else recording.take_verdicts()
 
 
-def _find_catcher(verdict: RaisedVerdict) -> str:
-    """Return the name of the module that has caught a verdict last."""
-    traceback = verdict.error.__traceback__  # `assertRaises` removes it
-    return "" if traceback is None else str(traceback.tb_frame.f_globals.get("__name__"))
-
-
 def _explain_loss(verdict: RaisedVerdict) -> str | None:
     """Return how a verdict got lost; None if the test may have seen it."""
-    if is_unretrieved(verdict.error, verdict.task):
-        return "a task of the test has raised this, and was never awaited"
-    module = _find_catcher(verdict)
     # A failure that Hypothesis has noticed ends with a run that is no trial.
-    if verdict.is_trial and module.startswith("hypothesis."):
+    if verdict.is_trial and verdict.catcher.startswith("hypothesis."):
         return "Hypothesis has abandoned this example within a draw, and so cannot shrink it"
-    return _NOTES_BY_MODULE.get(module)
+    if verdict.catcher in _RUN_FIXTURES:
+        return "a fixture has raised this"
+    return verdict.explain_loss()

@@ -5,26 +5,22 @@ import threading
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
-from splitbrain.pytest_plugin.tasks import find_current_task
+from splitbrain.pytest_plugin.lost_errors import FollowedRaise
 
 if TYPE_CHECKING:
-    from asyncio import Task
-
     from splitbrain.report.suite import SuiteEntry
 
 
-@dataclass(frozen=True, slots=True)
-class RaisedVerdict:
-    """The exception with which a block was left, since its run was not as the test expected."""
+@dataclass(eq=False, kw_only=True)
+class RaisedVerdict(FollowedRaise):
+    """The exception for a run that has failed to start, or whose block was not as expected."""
 
-    error: BaseException
     is_trial: bool = False
     thread: threading.Thread = field(default_factory=threading.current_thread)
-    task: Task[Any] | None = field(default_factory=find_current_task)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +32,7 @@ class Recording:
     """Warnings about the test itself. Those about a run are in its entry."""
     _trial_paths: set[str | None] = field(default_factory=set)
     _verdicts: list[RaisedVerdict] = field(default_factory=list)
-    """At most one of each thread or task, since its traceback holds a whole history."""
+    """Those that were handled are dropped, since a traceback holds a whole history."""
 
     def add(self, entries: Iterable[SuiteEntry], *, is_trial: bool = False) -> None:
         """Record entries. is_trial: they belong to an example that Hypothesis is only trying."""
@@ -49,12 +45,20 @@ class Recording:
         """Record the verdict that a block is raising. It replaces those that were handled."""
         for earlier in [*self._verdicts]:
             is_same_flow = earlier.thread is verdict.thread and earlier.task is verdict.task
-            if is_same_flow or earlier.is_trial:  # Hypothesis has gone on to the next example
+            is_handled = is_same_flow and earlier.explain_loss() is None  # pools reuse threads
+            if is_handled or earlier.is_trial:  # Hypothesis has gone on to the next example
                 self._verdicts.remove(earlier)
         self._verdicts.append(verdict)
 
+    def fail(self, text: str) -> NoReturn:
+        """Fail the test with one line, also if this thread or task swallows the exception."""
+        __tracebackhide__ = True
+        failure = pytest.fail.Exception(text, pytrace=False)
+        self.note_verdict(RaisedVerdict(failure))
+        raise failure from None
+
     def take_verdicts(self) -> list[RaisedVerdict]:
-        """Return the latest verdict that each thread or task has raised, once."""
+        """Return the verdicts that may have got lost, once."""
         return [self._verdicts.pop(0) for _ in range(len(self._verdicts))]
 
     def set_aside(self, run: Path) -> None:

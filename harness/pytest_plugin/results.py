@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from splitbrain.core.exit_code import VALID
+from splitbrain.util.watched import Watched
 
 if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts threads
     import pandas as pd
@@ -28,7 +29,7 @@ USUAL_WIDTH = 80 - MARGIN
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class Checked(Watched):
     """The result of a run in a test. It is true only if it is valid."""
 
     # With `test_count`, the fixture's argument `require` decides how the verdicts of the runs
@@ -109,7 +110,7 @@ class Checked:
 
 
 @dataclass(frozen=True, slots=True)
-class Hunted:
+class Hunted(Watched):
     """The result of a hunt in a test. It is true only if it is valid."""
 
     summary: HuntSummary

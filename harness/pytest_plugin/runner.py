@@ -2,7 +2,8 @@
 
 Each method adds the session's defaults to its arguments, calls the code of the matching command,
 and records the result for the report of the suite. An error of the harness fails the test with one
-line. A verdict is returned for the test to assert; only the block of `start` asserts it by itself.
+line. A verdict is returned for the test to assert, and `unseen_results.py` notices if it does not.
+The block of `start` asserts its verdict by itself.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -18,10 +19,12 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, choose_exit_code
 from splitbrain.pytest_plugin.frozen_time import exempt_from_freezing
 from splitbrain.pytest_plugin.guards import defer_guards, raise_deferred_guards
+from splitbrain.pytest_plugin.lost_errors import follow_futures
 from splitbrain.pytest_plugin.recording import Recording
 from splitbrain.pytest_plugin.results import USUAL_WIDTH, Checked, Hunted
 from splitbrain.pytest_plugin.trials import is_trial
 from splitbrain.pytest_plugin.unfinished import Unfinished
+from splitbrain.pytest_plugin.unseen_results import UNSEEN
 from splitbrain.util.interruptions import deferring_signal_errors
 
 if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts threads
@@ -82,6 +85,9 @@ class Runner:
     started_clusters: list[str] = field(default_factory=list, repr=False, compare=False)
     """For each call of `start`, where its nodes are."""
 
+    def __post_init__(self) -> None:
+        follow_futures()
+
     def __repr__(self) -> str:
         return f"<Runner on {self.cluster}, seed {self.seed}>"
 
@@ -107,6 +113,16 @@ class Runner:
         del self.outcomes[_OUTCOMES_KEPT:]
         return outcome
 
+    def _hand_over[Outcome: Checked | Hunted | Recheck](
+        self, outcome: Outcome, method: str
+    ) -> Outcome:
+        """Return a result that only the test may read from now on, and must unless it is valid."""
+        from splitbrain.pytest_plugin.steps.connection import describe_call  # noqa: PLC0415
+
+        if self.config is not None:
+            self.config.stash[UNSEEN].watch(outcome, describe_call(method))
+        return outcome
+
     @contextmanager
     def _guard_run(self) -> Iterator[None]:
         """Use the session's shared hosts and the watchdog, and stop runs however the test ends.
@@ -125,7 +141,7 @@ class Runner:
             try:
                 yield
             except HarnessError as error:
-                raise pytest.fail.Exception(str(error), pytrace=False) from None
+                self.recording.fail(str(error))
 
     def run(self, **arguments: Unpack[RunArguments]) -> Checked:
         """Run and check a system; each option of `splitbrain run` is an argument.
@@ -139,7 +155,7 @@ class Runner:
         checked = self._run(arguments, is_trial=is_trial())
         if checked.valid:  # otherwise the test's assertion says more, and the guards follow
             raise_deferred_guards()
-        return checked
+        return self._hand_over(checked, "run")
 
     def start(
         self,
@@ -167,13 +183,13 @@ class Runner:
         from splitbrain.pytest_plugin.steps.block import Block  # noqa: PLC0415
 
         if (problem := find_start_problem(arguments)) is not None:
-            pytest.fail(problem, pytrace=False)
+            self.recording.fail(problem)
 
         expected = [expect] if isinstance(expect, str) else list(expect or ())
         if not (configure is None or callable(configure)):
-            pytest.fail("configure= takes a function of a node and a DaemonSpec", pytrace=False)
+            self.recording.fail("configure= takes a function of a node and a DaemonSpec")
         if not (after_crash is None or callable(after_crash)):
-            pytest.fail("after_crash= takes a function of the cluster", pytrace=False)
+            self.recording.fail("after_crash= takes a function of the cluster")
         names = (stopped,) if isinstance(stopped, str) else tuple(map(str, stopped))
         script = Script(
             test=self.test, starts_load=load, stopped=names, changes=None if configure else {}
@@ -237,7 +253,7 @@ class Runner:
         # A block interrupts its run itself, and then needs the result.
         if steps_folder is None and any(result.interrupted for result in results):
             raise KeyboardInterrupt
-        deciding = _choose_deciding_result(results, code)
+        deciding = _choose_deciding_result(results, code, self.recording)
         return self._remember(Checked(deciding, tuple(results), self.width))
 
     def hunt(self, *, duration: float | str, **arguments: Unpack[HuntArguments]) -> Hunted:
@@ -266,8 +282,8 @@ class Runner:
         if summary.ended == "interrupted":
             raise KeyboardInterrupt
         if summary.exit_code in (BAD_USAGE, FAILED):
-            pytest.fail(hunted.explanation, pytrace=False)
-        return self._remember(hunted)
+            self.recording.fail(hunted.explanation)
+        return self._hand_over(self._remember(hunted), "hunt")
 
     def recheck(
         self,
@@ -295,7 +311,7 @@ class Runner:
             self.recording.add(summarize_stored_runs(result.runs))
         if result.interrupted:
             raise KeyboardInterrupt
-        return self._remember(result)
+        return self._hand_over(self._remember(result), "recheck")
 
 
 def _take_guards(result: RunResult, *, is_live: bool) -> RunResult:
@@ -314,17 +330,19 @@ def _take_guards(result: RunResult, *, is_live: bool) -> RunResult:
     return replace(result, warnings=tuple(text for text in result.warnings if text not in guards))
 
 
-def _choose_deciding_result(results: Sequence[RunResult], code: int) -> RunResult:
+def _choose_deciding_result(
+    results: Sequence[RunResult], code: int, recording: Recording
+) -> RunResult:
     """Return a run whose verdict gave the exit code. Fail the test if the harness has failed."""
     for result in results:
         if choose_exit_code(result) in (BAD_USAGE, FAILED):
             # `refused` marks a usage error, as opposed to a failure of the harness.
             prefix = "" if result.refused else "the harness failed: "
-            pytest.fail(f"{prefix}{result.failure}", pytrace=False)
+            recording.fail(f"{prefix}{result.failure}")
 
     candidates = [result for result in results if choose_exit_code(result) == code]
     if not candidates:
-        pytest.fail(f"the runs ended early with code {code}; see standard error", pytrace=False)
+        recording.fail(f"the runs ended early with code {code}; see standard error")
     # Prefer a run that still has its history, which is needed to explain the verdict. Of a series
     # of simulated runs, only some are stored.
     return next((result for result in candidates if result.evidence.history), candidates[0])

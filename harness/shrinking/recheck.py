@@ -27,6 +27,7 @@ from splitbrain.runs.hosts.attached_service import UnfitService
 from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
 from splitbrain.shrinking.attempts import Attempts, attempting
 from splitbrain.shrinking.excerpts import TAIL_S
+from splitbrain.util.watched import Watched
 
 MISS_CHANCE = 0.02
 """The accepted probability that a finding is called gone while it is still there."""
@@ -50,7 +51,7 @@ class Presence(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Recheck:
+class Recheck(Watched):
     """The result of looking for a finding again. It is true only if it has `passed`."""
 
     presence: Presence

@@ -217,11 +217,11 @@ def test_a_verdict_counts_unless_the_test_itself_catches_it(tmp_path):
     _, output = run_pytest(tmp_path, OWN_CLUSTERS)
     assert list_outcomes(output) == [
         *("abandoned FAILED", "abandoned_as_expected XFAIL", "search_is_expected_to_fail PASSED"),
-        *("thread FAILED", "pool PASSED", "task FAILED", "gathered PASSED"),
+        *("thread FAILED", "pool FAILED", "task FAILED", "gathered PASSED"),
         *("raises PASSED", "assert_raises PASSED", "except SKIPPED"),
     ], output
     assert re.search(r"test_abandoned - AssertionError: invalid: unlucky", output)
-    assert "a block in a thread pool has raised `invalid: unlucky`" in output
+    assert "a thread pool has swallowed this: ask its future" in output
 
 
 def test_unittest_and_subtests_end_a_shared_cluster_as_other_tests_do(tmp_path):

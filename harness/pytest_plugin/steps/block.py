@@ -33,7 +33,7 @@ import pytest
 from splitbrain.controller.background import in_background
 from splitbrain.controller.script.live_test import SCRIPT
 from splitbrain.core.anomalies import ANOMALIES
-from splitbrain.core.errors import StepError, WaitTimeoutError
+from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
 from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.script import (
     BeginSharing,
@@ -117,7 +117,7 @@ class Block:
         def __getattr__(self, name: str) -> None:
             raise AttributeError(f"for {name}, write `with splitbrain.start(...) as cluster:`")
 
-    def __enter__(self) -> LiveCluster:
+    def __enter__(self) -> LiveCluster:  # noqa: RET503 - `fail` raises
         """Start the run, and wait until its system is ready for the first step."""
         with suppress(ValueError):  # a block may be entered again
             self._unfinished.unentered_blocks.remove(self)
@@ -155,7 +155,7 @@ class Block:
                 self._cleanup = cleanup.pop_all()
                 return self._cluster
             explanation = self._run.result().explanation
-        pytest.fail(f"the run ended before the first step: {explanation}", pytrace=False)
+        self._recording.fail(f"the run ended before the first step: {explanation}")
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
         """Let the run finish, and judge it; return True to suppress the block's exception."""
@@ -170,7 +170,11 @@ class Block:
             self._cluster.result = self._run.result()
             self._discard_unknown_trial(self._cluster.result)
             self._require_expected_verdict(self._cluster.result)
-            raise_deferred_guards()
+            try:
+                raise_deferred_guards()
+            except UsageError as mistake:  # a thread or task may swallow it
+                self._recording.note_verdict(RaisedVerdict(mistake, is_trial=is_trial()))
+                raise
             return False
         return self._handle_test_error(error)
 
@@ -295,7 +299,7 @@ class Block:
     def _note_verdict(self, error: BaseException) -> BaseException:
         """Record that an exception stands for a run that is not as expected, and return it."""
         self.raised_verdict = error
-        self._recording.note_verdict(RaisedVerdict(error, is_trial()))
+        self._recording.note_verdict(RaisedVerdict(error, is_trial=is_trial()))
         return error
 
     def _report_anomalies(self, result: Checked, error: BaseException) -> AssertionError:

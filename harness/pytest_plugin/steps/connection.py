@@ -60,6 +60,7 @@ _ERRORS = {
 _PLUMBING = (
     *("splitbrain.pytest_plugin.", "splitbrain.core.", "splitbrain.controller.", "_pytest."),
     *("contextlib.", "threading.", "concurrent.", "asyncio.", "pluggy.", "splitbrain.sweep."),
+    "multiprocessing.",
 )
 """The modules whose stack frames are skipped when looking for the test's own line."""
 NO_LINE = SourceLine("unknown", 0, "")
@@ -98,6 +99,9 @@ class Connection:
         """By an id, the lines of the async steps that were created, but not awaited so far."""
         self.unentered_lines: dict[int, SourceLine] = {}
         """Likewise for the steps that need a `with` statement."""
+        self.missing_waits: dict[int, Callable[[], None] | None] = {}
+        """By the id of a watch or operation that the test took for true, a function that complains
+        of that. It is None once the test has waited."""
         self.has_finished = False
         """Whether the judged part of the run is over."""
         self.unjudged_lines: dict[int, SourceLine] = {}
@@ -280,6 +284,10 @@ class Connection:
             self._ask(Remark(text, spoils_test=True), unentered)
         for unjudged in dict.fromkeys(self.unjudged_lines.copy().values()):
             self._ask(Remark(f"{UNJUDGED}, or only read, and assert on the .result"), unjudged)
+        for key, complain in self.missing_waits.copy().items():
+            if complain is not None:
+                self.missing_waits[key] = None
+                complain()
         self.unawaited_lines.clear()
         self.unentered_lines.clear()
         self.unjudged_lines.clear()
@@ -374,6 +382,12 @@ def _validate(step: ScriptStep) -> ScriptStep:
 def find_calling_line() -> SourceLine:
     """Return the line of the test on whose behalf this thread is running now."""
     return find_line(walk_stack(inspect.currentframe()))
+
+
+def describe_call(method: str) -> str:
+    """Return the current call as in "test_it.py:7: kill()". One by a pool has no such line."""
+    line = find_calling_line()
+    return f"{method}()" if line == NO_LINE else f"{line}: {method}()"
 
 
 def find_line(frames: Iterable[tuple[FrameType, int]]) -> SourceLine:
