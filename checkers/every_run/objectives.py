@@ -37,7 +37,6 @@ from splitbrain.core.objectives import (
     Attainment,
     ObjectiveResult,
     Objectives,
-    describe_redundant_limits,
 )
 from splitbrain.core.percentiles import compute_percentile, count_above_percentile
 from splitbrain.core.rules import Rule
@@ -117,7 +116,7 @@ class _ObjectivesCheck:
         self._objectives = objectives
         self._block = block
         self._findings = findings
-        self.guards = [*describe_redundant_limits(objectives)]
+        self.guards: list[str] = []
         self._is_test = TRANSCRIPT in meter.evidence.facts
         self._noun = "requests" if objectives.f is None else f"{objectives.f} requests"
 

@@ -1,8 +1,7 @@
 """Objectives: the limits on failures, outages, latency and throughput that a user requires."""
 
 import math
-from collections.abc import Iterator, Mapping
-from itertools import pairwise
+from collections.abc import Mapping
 from typing import Any, Literal, TypedDict
 
 import msgspec
@@ -98,17 +97,6 @@ def parse_objectives(values: Mapping[str, Any]) -> Objectives:
             hint = did_you_mean(name, Objectives.__struct_fields__)
             raise UsageError(f"there is no objective {name!r}; {hint}")
     return Objectives(**values)
-
-
-def describe_redundant_limits(objectives: Objectives) -> Iterator[str]:
-    """Yield a guard for each limit on latency that is above the limit of a higher percentile."""
-    limits = objectives.limits
-    for lower, higher in pairwise(name for name in PERCENTILES if name in limits):
-        if limits[lower] > limits[higher]:
-            yield (
-                f"{lower}={limits[lower]:g} adds nothing to {higher}={limits[higher]:g}; "
-                "lower it, or leave it out"
-            )
 
 
 def add_objective_values(weaker: Mapping[str, Any], stronger: Mapping[str, Any]) -> dict[str, Any]:

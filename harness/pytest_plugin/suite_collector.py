@@ -13,12 +13,14 @@ if there is something to report.
 """
 
 import time
+import warnings
 from collections.abc import Generator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from splitbrain.core.errors import GuardWarning
 from splitbrain.pytest_plugin.suite_attachment import (
     IS_REMOTE,
     Attachment,
@@ -163,6 +165,18 @@ class SuiteCollector:
             test.uses_splitbrain = True
             test.entries += attachment["entries"]
             test.warnings = [*dict.fromkeys([*test.warnings, *attachment["warnings"]])]
+
+    @pytest.hookimpl(trylast=True)  # after pytest's terminal has listed it
+    def pytest_warning_recorded(
+        self, warning_message: warnings.WarningMessage, nodeid: str
+    ) -> None:
+        """Take a guard out of pytest's summary of warnings, if the suite's report has it."""
+        terminal = self._config.pluginmanager.get_plugin("terminalreporter")
+        test = self._tests.get(nodeid)
+        if terminal is None or test is None or warning_message.category is not GuardWarning:
+            return
+        if any(text.endswith(str(warning_message.message)) for text in test.warnings):
+            del terminal.stats.get("warnings", [])[-1:]
 
     def _take_shared_runs(self, attachment: Attachment, test_id: str) -> Attachment | None:
         """Store remote pages, and give the whole runs of shared clusters their own rows.

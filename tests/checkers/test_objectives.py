@@ -119,10 +119,10 @@ def test_a_limit_that_few_requests_have_met_only_meets_a_guard(operations, limit
     assert check(operations, limits, is_of_0_10=True).status is Status.UNKNOWN
 
 
-def test_a_redundant_limit_only_meets_a_guard():
+def test_a_redundant_limit_is_no_mistake():
     verdict = check(BUSY, {"p50_ms": 1000, "p99_ms": 100})
     assert verdict.valid
-    assert "p50_ms=1000 adds nothing" in verdict.warnings[0]
+    assert not verdict.warnings
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ def run(tmp_path):
     values = {None: {"n1": "a proof"}, ListDaemons: [encode_spec(SPEC)]}
     return Connection(
         steps=[], unrepeatable=[], values=values, ids=itertools.count(1), folder=tmp_path,
-        ended_with=None, unawaited_lines={}, unentered_lines={},
+        ended_with=None, unawaited_lines={}, unentered_lines={}, missing_waits={},
     )  # fmt: skip
 
 
@@ -170,15 +170,14 @@ def test_a_role_cannot_be_mixed_with_nodes(cluster, names):
             call(*names)
 
 
-def test_a_start_that_does_nothing_meets_a_guard(cluster, run):
+def test_of_the_starts_that_do_nothing_only_one_with_configure_meets_a_guard(cluster, run):
     cluster.start("n1", configure=lambda _node, spec: replace(spec, env={"MODE": "fast"}))
     assert run.steps[-1].nodes["n1"][0].env == {"MODE": "fast"}
     run.values[StartNodes] = False
     cluster.start("n1", configure=lambda _node, spec: spec)
     cluster.start("n1")
-    first, second = (call.args[0] for call in run.warn.call_args_list)
-    assert first.startswith("`configure` changed nothing")
-    assert second.startswith("start() did nothing")
+    (guard,) = (call.args[0] for call in run.warn.call_args_list)
+    assert guard.startswith("`configure` changed nothing")
     with pytest.raises(UsageError, match="configure= takes a function"):
         cluster.start("n1", configure={"MODE": "fast"})
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 
 from splitbrain import GuardWarning, Objectives, StepError, UsageError
+from splitbrain.pytest_plugin.guards import raise_deferred_guards
 
 pytestmark = pytest.mark.thorough
 
@@ -29,6 +30,11 @@ async def never():
 def enter(manager):
     with manager:
         pass
+
+
+def enter_twice(manager):
+    enter(manager)
+    enter(manager)
 
 
 def sleep_in_real_time(cluster, client):
@@ -68,6 +74,14 @@ RAISING = {
     "a function is not a node; call it": lambda cluster, _: cluster.kill(cluster.leader),
     "not awaited is neither true": lambda cluster, _: asyncio.run(assert_without_await(cluster)),
     "write `async with`": lambda cluster, _: enter(cluster.aio.kill("n1")),
+    "returned a generator.*all": lambda cluster, client: cluster.wait_until(
+        lambda: (client.read(key).result == 2 for key in "kl")
+    ),
+    "returned the method leader": lambda cluster, _: cluster.wait_until(lambda: cluster.leader),
+    "fault was over before.*anew": lambda cluster, _: enter_twice(cluster.kill("n1")),
+    "load ended before this block": lambda cluster, _: enter_twice(cluster.pause_load()),
+    "took this watch for true.*wait": lambda cluster, _: cluster.watch_log("never"),
+    "in the background is always true": lambda _, client: client.background.read("k"),
 }
 # Each could be part of a right test, and is true.
 GUARDED = {
@@ -84,25 +98,15 @@ GUARDED = {
         client.read("k") != read_while_all_are_down(cluster, client)
     ),
     "used in a set": lambda _, client: len({client.read("k"), client.read("k")}) == 1,
-    "in the background is always true": lambda _, client: client.background.read("k"),
-    "a watch of the logs is always true.*wait": lambda cluster, _: cluster.watch_log("never"),
-    r"require\(\) is always true.*`with`": lambda cluster, client: (
-        cluster.require(max_failed=0) and client.read("k")
-    ),
-    "got max_failed twice, and uses 0": lambda cluster, client: (
-        cluster.require(Objectives(max_failed=9), max_failed=0) is not None and client.read("k")
-    ),
+    "in the background is always true": lambda _, client: bool(client.background.read("k")),
     "p99_ms was met in the block at test_mistaken.*needs 300": lambda cluster, client: (
         cluster.require(p99_ms=1000) is not None and client.read("k")
     ),
-    "returned a generator.*all": lambda cluster, client: cluster.wait_until(
-        lambda: (client.read(key).result == 2 for key in "kl")
-    ),
-    "returned the function leader": lambda cluster, _: cluster.wait_until(lambda: cluster.leader),
+    "returned the function enter": lambda cluster, _: cluster.wait_until(lambda: enter),
+    "fault was over.*leave out `with`": lambda cluster, _: not enter(cluster.rolling_restart()),
     "no time passed under partition-1": lambda cluster, client: (
         enter(cluster.kill(client.node)) or cluster.partition("n1")
     ),
-    r"start\(\) did nothing.*n1 were running": lambda cluster, _: cluster.start("n1") is None,
 }
 SPOILING = {
     r"no time passed under partition-1 \(test_mistaken_tests.py": lambda cluster, client: enter(
@@ -137,7 +141,6 @@ def test_a_situation_that_never_happened_is_unknown(start, message):
     assert re.search(message, rule.text)
 
 
-@pytest.mark.filterwarnings("ignore:nobody waited")
 @pytest.mark.parametrize("message", GUARDED)
 def test_what_a_right_test_may_do_only_meets_a_guard(start, message):
     with pytest.warns(GuardWarning, match=message), start(load=False) as cluster:
@@ -145,11 +148,10 @@ def test_what_a_right_test_may_do_only_meets_a_guard(start, message):
 
 
 @pytest.mark.filterwarnings("error::splitbrain.GuardWarning")
-def test_a_line_that_a_guard_has_stopped_meets_no_second_one(start):
-    with start(load=False) as cluster:
-        write_first_value(cluster)
-        with pytest.raises(UsageError, match="always true"):
-            assert cluster.watch_log("never")
+def test_a_mistake_meets_no_guard_as_well(start):
+    with pytest.raises(UsageError, match="took this watch for true"), start(load=False) as cluster:
+        assert cluster.watch_log("never") and write_first_value(cluster)  # noqa: PT018
+    raise_deferred_guards()
 
 
 def test_a_condition_that_is_true_without_any_answer_is_tried_until_time_is_up(start):
@@ -181,24 +183,19 @@ def test_what_may_be_meant_gets_one_warning_for_each_line(start):
         with pytest.warns(UserWarning, match="kill got no nodes"):
             down = cluster.kill(*cluster.others(*cluster.nodes))
         down.heal()
-        enter(down)
-        pause = cluster.pause_load()
-        enter(pause)
-        enter(pause)
 
     expected = (
         "unknown outcome counted as false",
         ".result says nothing",
         "a step in its list failed",
         "kill got no nodes",
-        "this fault was over before its block",
-        "a pause of the load ended before this block",
         "nobody waited for this watch",
     )
     for text, warning in zip(expected, cluster.result.result.warnings, strict=True):
         assert re.match(rf"test_mistaken_tests.py:\d+: .*{text}", warning)
 
 
+@pytest.mark.filterwarnings("error::splitbrain.GuardWarning")
 def test_a_right_test_gets_no_warning(start):
     with start(load=False) as cluster:
         client = write_first_value(cluster)
@@ -219,7 +216,14 @@ def test_a_right_test_gets_no_warning(start):
         with cluster.partition("n1"):
             cluster.kill("n2").heal()
             client.read("k")
-        with suppress(StepError):
-            cluster.watch_log("never").wait(timeout_s=0)
+        if watch := cluster.watch_log("never"):
+            with suppress(StepError):
+                watch.wait(timeout_s=0)
+        cluster.start("n1")
+        client = cluster.client(cluster.leader())
+        with cluster.require(Objectives(max_failed=1), max_failed=0):
+            pending = client.background.read("k")
+            assert pending.wait()
+            assert pending
 
     assert not cluster.result.result.warnings

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from splitbrain import DaemonSpec, GuardWarning, RedisProtocol, StepError, System, WaitTimeoutError
+from splitbrain import DaemonSpec, RedisProtocol, StepError, System, WaitTimeoutError
 from splitbrain.cluster.ssh.control import CHANNELS
 from splitbrain.core.script import read_transcript
 
@@ -176,8 +176,6 @@ def test_armed_faults_and_signals(splitbrain):
         client = cluster.client()
         assert client.write("k", 1)
         with cluster.file_crash("n1", call="write", files="*.aof", wait=False) as crash:
-            with pytest.warns(GuardWarning, match="call its wait"):
-                assert crash
             assert not client.write("k", 2).is_ok
         assert crash.proof["held"]["n1"]["file"].endswith(".aof")
         with cluster.thread_pause("n1", at="before sync*", once=True, wait=False) as pause:

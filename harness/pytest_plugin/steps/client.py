@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -10,6 +11,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.script import AwaitReply, Send
 from splitbrain.core.value import require_value
 from splitbrain.generators.processes import Completion
+from splitbrain.pytest_plugin.guards import defer_guards, defer_mistake
 from splitbrain.pytest_plugin.steps.connection import Connection, find_calling_line
 from splitbrain.pytest_plugin.steps.handle import Handle
 from splitbrain.pytest_plugin.steps.outcomes import Ending, LiveCompletion
@@ -34,6 +36,17 @@ class PendingOperation(Handle, TakesSteps):
     def __repr__(self) -> str:
         return f"<pending {self._operation}>"
 
+    def __bool__(self) -> bool:
+        """Return True. In the end that is a mistake or a guard, unless the test also waits."""
+        line = find_calling_line()
+        text = f"{self._noun} is always true; use what its wait() returns, or ask `is not None`"
+        if line.code.startswith("assert "):
+            complain = partial(defer_mistake, text, line)
+        else:  # `if pending:` may only ask whether there is one
+            complain = partial(defer_guards, [f"{line}: {text}"])
+        self._connection.missing_waits.setdefault(self._id, complain)
+        return True
+
     # This is hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
 
@@ -42,6 +55,7 @@ class PendingOperation(Handle, TakesSteps):
 
     def wait(self) -> Completion:
         """Wait until the operation has ended or timed out, and return its outcome."""
+        self._connection.missing_waits[self._id] = None
         value = self._connection.take(AwaitReply(self._id)).value
         completion = msgspec.convert(value["completion"], Completion)
         operation = f"the {self._operation}"

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Unpack
 
 import msgspec
@@ -24,10 +25,12 @@ from splitbrain.core.script import (
     ResetHistory,
     ResumeLoad,
     ScriptStep,
+    SourceLine,
     UseAddress,
     WatchLog,
 )
 from splitbrain.core.value import Value
+from splitbrain.pytest_plugin.guards import defer_mistake
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.attempt import Attempt
 from splitbrain.pytest_plugin.steps.client import LiveClient
@@ -57,13 +60,22 @@ class LogWatch(Handle, TakesSteps):
     _connection: Connection = field(repr=False)
     _id: int
     _timeout_s: float
+    _line: SourceLine = field(default_factory=find_calling_line, repr=False)
     _noun = "a watch of the logs"
     _advice = "call its wait()"
+
+    def __bool__(self) -> bool:
+        """Return True. The test fails in the end, unless it also waits."""
+        text = f"the test took this watch for true, but never waited for it; {self._advice}"
+        complain = partial(defer_mistake, text, self._line)
+        self._connection.missing_waits.setdefault(self._id, complain)
+        return True
 
     def wait(self, *, timeout_s: float | None = None) -> str:
         """Wait for the line, and return the node that logged it. Raises: WaitTimeoutError."""
         if timeout_s is None:
             timeout_s = self._timeout_s
+        self._connection.missing_waits[self._id] = None
         return self._connection.take(AwaitLog(self._id, timeout_s)).nodes[0]
 
 
@@ -77,7 +89,7 @@ class _Period(Handle):
 
     def __enter__(self) -> None:
         if self._has_ended:
-            self._connection.warn(f"{self._noun} ended before this block; begin it anew")
+            raise UsageError(f"{self._noun} ended before this block", advice="begin it anew")
 
     def __exit__(self, *_error: object) -> None:
         if self._connection.is_usable:
@@ -100,6 +112,10 @@ class RequiredObjectives(_Period):
 
     _noun = "the result of require()"
     _advice = "use it in a `with` statement: objectives are judged when the run ends"
+
+    def __bool__(self) -> bool:
+        """Return True, since objectives that are missed make the run invalid."""
+        return True
 
 
 class ClusterCalls(OperatingCalls):
@@ -279,16 +295,13 @@ class ClusterCalls(OperatingCalls):
         """Require objectives until the end of a `with` block, or else of the test.
 
         They cover the requests that begin meanwhile, and are judged with the whole run.
-        limits: the fields of `Objectives`, such as `max_failed=0`.
+        limits: the fields of `Objectives`, such as `max_failed=0`. They replace its own.
         """
         if not isinstance(objectives, Objectives | None):
             raise UsageError(f"require() takes Objectives or keywords, not {objectives!r}")
         values = {} if objectives is None else msgspec.structs.asdict(objectives)
-        for name, value in limits.items():
-            if values.get(name) not in (None, value):
-                if name == "f":
-                    raise UsageError("require() got f twice", advice="use one block for each")
-                self._connection.warn(f"require() got {name} twice, and uses {value}; give it once")
+        if "f" in limits and values.get("f") not in (None, limits["f"]):
+            raise UsageError("require() got f twice", advice="use one block for each")
         step = BeginObjectives(next(self._connection.ids), parse_objectives({**values, **limits}))
         self._connection.take(step)
         return RequiredObjectives(self._connection, EndObjectives(step.id))

@@ -21,6 +21,7 @@ from splitbrain.pytest_plugin.steps.outcomes import (
     CommandResult,
     LiveCompletion,
 )
+from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
 
 __tracebackhide__ = True
 
@@ -113,13 +114,16 @@ def _check_value(connection: Connection, value: object) -> None:
         advice = "write `await cluster.aio.wait_until(...)`"
         raise UsageError("the condition is async, and nothing awaits it", advice=advice)
 
+    if inspect.isgenerator(value) or isinstance(value, map | filter):
+        message = "the condition returned a generator, which is always true"
+        raise UsageError(message, advice="pass it to all() or any()")
+    if inspect.ismethod(value) and isinstance(value.__self__, TakesSteps):
+        message = f"the condition returned the method {value.__name__}, which is always true"
+        raise UsageError(message, advice="call it")
+
     # A right test may wait until such an object exists.
     if inspect.isawaitable(value):
         connection.warn("the condition returned an awaitable, which is always true; await it")
-    elif inspect.isgenerator(value) or isinstance(value, map | filter):
-        connection.warn(
-            "the condition returned a generator, which is always true; pass it to all() or any()"
-        )
     elif inspect.isroutine(value):
         connection.warn(
             f"the condition returned the function {value.__name__}, which is always true; call it"

@@ -4,7 +4,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from signal import Signals
 from typing import Any, Literal, Self, Unpack, overload
@@ -49,11 +49,13 @@ class ActiveFault(Handle, TakesSteps):
     _connection: Connection = field(repr=False)
     _timeout_s: float = field(repr=False)
     _is_healed: bool = field(default=False, repr=False)
+    _was_over_at_once: bool = field(default=False, repr=False)
+    """Whether the call that injected it has also healed it."""
     _noun = "a fault"
     _advice = "use its .nodes, or .proof"
 
     def __bool__(self) -> bool:
-        """Return True, since a fault that does not take hold raises."""
+        """Return True, since a fault that does not take hold raises, or makes the run unknown."""
         return True
 
     def heal(self, *, wait: bool = True, timeout_s: float | None = None) -> None:
@@ -70,8 +72,10 @@ class ActiveFault(Handle, TakesSteps):
         self._is_healed = True
 
     def __enter__(self) -> Self:
-        if self._is_healed:
-            self._connection.warn("this fault was over before its block began")
+        if self._was_over_at_once:  # a test may put any kind of fault into the same block
+            self._connection.warn("this fault was over before its block began; leave out `with`")
+        elif self._is_healed:
+            raise UsageError("this fault was over before its block began", advice="inject it anew")
         return self
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
@@ -92,9 +96,6 @@ class ArmedFault(ActiveFault):
     _noun = "an armed fault"
     _advice = "call its wait()"
 
-    def __bool__(self) -> bool:
-        return Handle.__bool__(self)
-
     def wait(self, *, timeout_s: float = TRIGGER_TIMEOUT_S) -> ActiveFault:
         """Wait until it has fired. Raises: StepError if it does not; it is then disarmed."""
         try:
@@ -111,6 +112,11 @@ class ArmedFault(ActiveFault):
         ):
             self.wait()
         ActiveFault.__exit__(self, kind, error, traceback)
+
+
+def _heal_at_once(fault: ActiveFault) -> ActiveFault:
+    fault.heal()
+    return replace(fault, _was_over_at_once=True)
 
 
 class FaultCalls(TakesSteps):
@@ -220,7 +226,7 @@ class FaultCalls(TakesSteps):
         proof: Any = fault.proof
         over = (SignalOutcome.WENT_ON, SignalOutcome.CHILD_ENDED)
         if all(proof[hit]["outcome"] in over for hit in fault.nodes):
-            fault.heal()
+            return _heal_at_once(fault)
         return fault
 
     def pause(self, *nodes: str, **params: Unpack[parameters.Daemon]) -> ActiveFault:
@@ -386,8 +392,7 @@ class FaultCalls(TakesSteps):
         self._connection.take(KeepDown(()))  # a cluster that cannot do that refuses it in time
         fault = self._inject(nemesis, nodes, params)
         self._connection.take(KeepDown(fault.nodes))
-        fault.heal()  # which starts nothing
-        return fault
+        return _heal_at_once(fault)  # which starts nothing
 
     def _roll(
         self, nemesis: str, nodes: Sequence[str], params: Mapping[str, object]
@@ -397,8 +402,7 @@ class FaultCalls(TakesSteps):
         Such a fault is over when its last node is ready, so the test need not heal it.
         """
         fault = self._inject(nemesis, nodes or ["all"], params, timeout_s=ROLLING_TIMEOUT_S)
-        fault.heal()
-        return fault
+        return _heal_at_once(fault)
 
     def _inject(
         self,

@@ -2,7 +2,8 @@
 
 A plain object is true, and differs from every value. So `assert watch` or `assert reply != 1` could
 never fail. A `Handle` refuses the comparison, and says what the test presumably means. Its truth
-only meets a guard, since `if watch:` is right for a variable that may be None.
+is not refused, since `if watch:` is right for a variable that may be None. It meets a guard, unless
+a subclass can tell whether the test has checked what the object stands for.
 """
 
 from typing import ClassVar

@@ -44,6 +44,9 @@ class LiveHost(Handle, TakesSteps):
     _noun = "a host"
     _advice = "call its run(), get() or put()"
 
+    def __bool__(self) -> bool:
+        return True
+
     def run(
         self,
         argv: Command,
@@ -81,6 +84,10 @@ class RunningCommand(Handle, TakesSteps):
     _id: int = field(repr=False)
     _noun = "a command in the background"
     _advice = "call its wait() or stop()"
+
+    def __bool__(self) -> bool:
+        """Return True, since a failure that the test does not hear of makes the run unknown."""
+        return True
 
     def wait(self, *, timeout_s: float = COMMAND_TIMEOUT_S) -> CommandResult:
         """Wait for its end. Raises: StepError as `run` does; WaitTimeoutError, and it goes on."""

@@ -113,12 +113,7 @@ class OperatingCalls(MessageCalls):
             specs = {node: self._connection.take(ListDaemons(node)).value for node in step.nodes}
             for node in step.nodes:
                 step.nodes[node] = collect_changes(configure, node, specs[node])
-        has_started_any = self._connection.take(step).value
+        self._connection.take(step)
 
         if configure is not None and not any(step.nodes.values()):
             self._connection.warn(describe_idle_configure(specs))
-        elif not has_started_any:
-            self._connection.warn(
-                f"start() did nothing, since all daemons of {', '.join(step.nodes)} were running; "
-                "to restart a node, write cluster.stop(node).heal()"
-            )
