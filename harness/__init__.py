@@ -6,8 +6,6 @@ The public names are loaded on first use, so that ``import splitbrain`` stays ch
 import importlib
 from typing import TYPE_CHECKING
 
-from splitbrain.core.former_names import former_names
-from splitbrain.deprecated.forwarding import install
 from splitbrain.version import __version__
 
 _PUBLIC = {
@@ -255,13 +253,9 @@ if TYPE_CHECKING:
 def _load_public_name(name: str) -> object:
     module = _PUBLIC.get(name)
     if module is None:
-        # Forward a renamed name with a warning, and raise AttributeError for any other.
-        return former_names(__name__)(name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(module), name)
 
 
 if not TYPE_CHECKING:  # a type checker that saw this would accept any name
     __getattr__ = _load_public_name
-
-# Keep the modules and names of earlier releases importable.
-install()

@@ -1,4 +1,4 @@
-"""Adapts a user's nemesis: checks its proofs, and gives it the testbed that it was written for.
+"""Adapts a user's nemesis: names it, and checks its proofs.
 
 The base class `Adapter` reads the attributes and methods (*members*) of a user's object, and then
 stands in for that object. It calls the two hooks below while it does so. The user's class either
@@ -16,7 +16,6 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import Injection, ResolvedFault
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.value import require_value
-from splitbrain.deprecated.testbed import with_former_testbed
 from splitbrain.plugins.adapter import Adapter
 from splitbrain.plugins.tracebacks import definition_location
 
@@ -29,16 +28,11 @@ class NemesisAdapter(Adapter, Nemesis):
         return () if self._inherits else ("heal",)
 
     def _completed(self, members: dict[str, Any]) -> dict[str, Any]:
-        """Return the members of the user's class, with wrappers around those that need one."""
+        """Return the members of the user's class, with a wrapper around `inject`."""
         if not self._inherits:
             # `_source` is the name that the user gave. "faults.py:Flood" yields the kind "Flood".
             members["kind"] = members.get("kind") or self._source.rpartition(":")[2]
         members["inject"] = partial(_inject_and_check_proof, members["inject"])
-
-        # These methods take a testbed. They get one that also accepts the names of earlier
-        # releases, such as `network.mend` for `network.heal`.
-        for name in members.keys() & {"unavailable", "prepare", "inject", "heal"}:
-            members[name] = with_former_testbed(members[name])
         return members
 
 

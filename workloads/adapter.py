@@ -68,11 +68,6 @@ class WorkloadAdapter(AdapterWithFacts, Workload):
         """Return the user's members that the harness should use, and warn of ineffective ones."""
         if self._inherits:
             self._warn_of_unread(members)
-        elif not ("precheck" in members and "before_up" in members):
-            # `clients` is a hook of `Workload`, but a plain class may use that name for something
-            # else. It counts as the hook only together with `precheck` and `before_up`, since these
-            # three made up `BringsClients`, the interface for that in earlier releases.
-            members.pop("clients", None)
         return members
 
     def _warn_of_unread(self, members: Mapping[str, Any]) -> None:

@@ -138,6 +138,7 @@ class Workload(Plugin):
         """
         return None
 
+    @MemberSpec(only_inherited=True)
     def clients(self, load: Load, cluster: Cluster) -> AbstractContextManager[ClientFactory]:
         """Provide clients in place of the system's, from when the hosts are up until the run ends.
 

@@ -31,24 +31,17 @@ from splitbrain.checkers.every_run.crash_reports import Crash
 from splitbrain.checkers.every_run.daemon_exits import describe_unnoticed_exits
 from splitbrain.checkers.every_run.daemon_logs import join_across_logs
 from splitbrain.checkers.every_run.damage_reports import find_damage_in_log, record_damage
-from splitbrain.checkers.every_run.exit_reports import ABORT, ABORT_LINES, DEFECT, LogMatch
+from splitbrain.checkers.every_run.exit_reports import LogMatch
 from splitbrain.checkers.every_run.expected_exits import blank_expected_exits
 from splitbrain.checkers.every_run.log_excuses import list_injected_errors
-from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
 from splitbrain.checkers.every_run.log_patterns import (
-    MESSAGE_LINES,
     PATTERNS,
-    SURVIVABLE,
-    TRACEBACK,
     LogPatterns,
     compile_pattern,
 )
 from splitbrain.checkers.every_run.log_report import quote_line
 from splitbrain.checkers.every_run.log_scan import LogScan
-from splitbrain.checkers.every_run.log_search import TRACEBACK_LINES
 from splitbrain.checkers.every_run.log_tally import (
-    ANOMALY_LIMIT,
-    WARNING_LIMIT,
     build_anomalies,
     describe_survived_traces,
     group_repetitions,
@@ -60,22 +53,6 @@ from splitbrain.core.history import FAIL_CODE
 from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Status, Verdict, unknown
-
-# Earlier releases defined the constants here.
-__all__ = [
-    "ABORT",
-    "ABORT_LINES",
-    "ANOMALY_LIMIT",
-    "DEFECT",
-    "LINE_LIMIT",
-    "MESSAGE_LINES",
-    "PATTERNS",
-    "SURVIVABLE",
-    "TRACEBACK",
-    "TRACEBACK_LINES",
-    "WARNING_LIMIT",
-    "Logs",
-]
 
 
 class Logs(Checker):

@@ -16,7 +16,6 @@ from splitbrain.core.errors import CheckerError, UsageError
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical, from_canonical, quoted_value
-from splitbrain.deprecated.models import with_former_methods
 
 CAUSAL_MODELS = ("cc", "ccv", "cm")
 """Causal consistency, causal convergence, causal memory: see `causal`."""
@@ -51,7 +50,6 @@ def get_model_name(specification: Specification) -> str:
     return name if isinstance(name, str) else type(specification).__name__
 
 
-@with_former_methods
 @dataclass(frozen=True, slots=True)
 class Model:
     """An object with one value, whose initial value depends on the history.

@@ -162,7 +162,6 @@ def _make_storable(verdict: Verdict) -> Verdict:
         verdict,
         stats=stats,
         rules=tuple(replace(record, text=plain_text(record.text)) for record in verdict.rules),
-        gaps=(),  # they are derived from the rules again
         reasons=tuple(plain_text(reason) for reason in verdict.reasons),
         anomalies=tuple(
             replace(

@@ -1,6 +1,5 @@
 """Sphinx's settings. The source directory is the repository, since pages link beyond docs/."""
 
-import posixpath
 from typing import Any
 
 from sphinx.application import Sphinx
@@ -11,7 +10,6 @@ from site_builder.example_files import files_named_in, with_example_files
 from site_builder.listings import with_listings
 from site_builder.menu import menu_of
 from splitbrain import __version__
-from splitbrain.cli.manual import MOVED
 
 project = "splitbrain"
 release = __version__
@@ -86,20 +84,9 @@ def _format_signature(*event: Any) -> tuple[str, str] | None:  # noqa: ANN401 - 
     return (as_python(signature), returns) if signature else None
 
 
-def _forward_moved_pages(app: Sphinx, error: Exception | None) -> None:
-    if error:
-        return
-    for old, new in MOVED.items():
-        target = posixpath.relpath(f"docs/{new}", posixpath.dirname(f"docs/{old}"))
-        address = target.removesuffix(".md") + ".html"
-        forwarding = f'<!doctype html><meta http-equiv="refresh" content="0; url={address}">\n'
-        (app.outdir / f"docs/{old}.html").write_text(forwarding)
-
-
 def setup(app: Sphinx) -> None:
     """Register what changes pages as they are read."""
     app.connect("source-read", _add_directives)
     app.connect("env-updated", _drop_members_from_contents)
-    app.connect("build-finished", _forward_moved_pages)
     app.connect("autodoc-process-docstring", _format_docstring)
     app.connect("autodoc-process-signature", _format_signature)

@@ -1,7 +1,5 @@
 """The catalogue: systems, workloads, nemeses, checkers and clusters by name, and plug-ins."""
 
-from typing import TYPE_CHECKING
-
 from splitbrain.catalog.builtins import (
     CHECKERS,
     CLUSTERS,
@@ -36,7 +34,6 @@ from splitbrain.catalog.lookup import (
     usual_faults,
     workload,
 )
-from splitbrain.core.former_names import former_names
 
 __all__ = [
     "CHECKERS",
@@ -75,6 +72,3 @@ __all__ = [
     "usual_faults",
     "workload",
 ]
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

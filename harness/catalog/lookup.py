@@ -52,7 +52,6 @@ from splitbrain.core.plugin import read_signature
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.deprecated.forwarding import former_argument
 from splitbrain.plugins.calls import call_plugin
 from splitbrain.plugins.references import names_object
 from splitbrain.plugins.role_systems import WithRoleSystems
@@ -208,7 +207,6 @@ def nemesis(name: str) -> Nemesis:
     return NemesisAdapter.of(_build("nemesis", name, {}), name)
 
 
-@former_argument("asked", "requested")
 def expanded(requested: Iterable[str]) -> tuple[tuple[str, ...], frozenset[str]]:
     """Expand groups of nemeses; return the names of all nemeses, and of the optional ones.
 

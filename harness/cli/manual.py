@@ -17,8 +17,6 @@ _LINK = re.compile(r"\[([^\]]+)\]\(([^):#\s]*)(?:#[^)]*)?\)")
 _EXAMPLE_FILE = re.compile(r"(?<=\n\n)\[`[^`]+`\]\(((?:\.\./)+examples/[^)]+)\)\n(?=\n|\Z)")
 """Matches a paragraph that consists only of a link to an example file, and captures its path."""
 _CODE_BLOCK = re.compile(r"(^```.*?^```)", re.MULTILINE | re.DOTALL)
-MOVED = {"recall": "../benchmarks/recall.md", "databases/errors": "databases/README.md"}
-"""The pages of earlier releases that are gone, and the files below `docs` that replace them."""
 
 
 def folder() -> Path:
@@ -52,9 +50,6 @@ def find_page(wanted: str) -> Path:
     if matching:
         message = f"several pages of the manual are called {wanted!r}"
         raise UsageError(message, advice=f"choose {' or '.join(matching)}")
-    for old, new in MOVED.items():
-        if name in (old, old.rpartition("/")[2]):
-            return (folder() / new).resolve()
     if name.startswith("checkers/") and (checker := name.removeprefix("checkers/")) in CHECKERS:
         family = CHECKERS[checker].reference.split(".")[2]  # "splitbrain.checkers.FAMILY..."
         file = files.get(f"reference/checkers/{family.replace('_', '-')}")

@@ -34,7 +34,6 @@ from splitbrain.core.generator import Generator
 from splitbrain.core.journal import Header, Note
 from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import WALL_NS, SimulatedCluster, require_simulated
-from splitbrain.deprecated.clients import with_exchange
 from splitbrain.plugins.calls import call_plugin, is_users
 from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.plugins.simulated_clients import client_cores
@@ -285,7 +284,7 @@ class VirtualTiming(Timing):
         return VirtualInterpreter(
             world=self._world,
             journal=journal,
-            core_factory=with_exchange(client_cores(system, experiment.vocabulary, topology)),
+            core_factory=client_cores(system, experiment.vocabulary, topology),
             nodes=topology.client_nodes,
             concurrency=experiment.plan.worker_count,
             operation_timeout_s=experiment.plan.operation_timeout_s * topology.pace,

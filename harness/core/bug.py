@@ -12,7 +12,6 @@ from typing import Literal
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault import Schedule
 from splitbrain.core.findings import Trigger
-from splitbrain.core.former_names import warn_once
 from splitbrain.core.value import Value
 
 _DEFECTS = frozenset({"bugs", "reads", "timestamps"})
@@ -123,9 +122,3 @@ class KnownFinding(CatalogEntry):
     node_count: int = 3
     time_limit_s: float = 20.0
     interval_s: float | None = None
-
-    @property
-    def claim(self) -> str:
-        """The name that `summary` had in earlier releases."""
-        warn_once("KnownFinding.claim", "KnownFinding.summary")
-        return self.summary

@@ -12,12 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from splitbrain.core import facets
 from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.facets import Clocks, Daemons, DaemonsDefaults
-from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Completed, Container, Host, Topology
 from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.roles import Roles
@@ -248,8 +247,3 @@ def collect_daemon_specs(system: System, cluster: Cluster) -> Mapping[str, Seque
     if cluster.is_attached:
         return {node: [spec for spec in specs[node] if not spec.runs_once] for node in specs}
     return specs
-
-
-# Names that this module used to have can still be imported, with a warning.
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -165,8 +165,6 @@ class RemoteError(HarnessError):
             self.node, argv, exit_status=self.exit_status, stderr=self.stderr, reason=self.reason
         )
 
-    told_of = for_command  # its name in earlier releases
-
 
 def _shorten_command(argv: Sequence[str]) -> str:
     """Return a command on one line, shortened to `COMMAND_SHOWN` characters."""

@@ -11,13 +11,12 @@ that are objects.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 
 from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.errors import UsageError
-from splitbrain.core.former_names import former_names
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import Roles
@@ -449,6 +448,3 @@ def is_bypassed(proof: Value) -> bool:
 # These structs used to be dataclasses, and users' code may call `dataclasses.replace` on them.
 for _struct in (At, After, Condition, When, Fault, ResolvedFault):
     allow_dataclass_functions(_struct)
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -4,11 +4,10 @@ An idle worker asks the generator for an operation and receives it with the next
 is changed in place, so a generator can be simulated, stored and replayed.
 """
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import msgspec
 
-from splitbrain.core.former_names import former_names
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value
 
@@ -93,9 +92,3 @@ class Generator(Protocol):
         There is no event for an operation's start: the generator itself returned it, and `Context`
         says how many are in flight.
         """
-
-
-# Old names of this module still work, with a warning. Type checkers must not see `__getattr__`, or
-# they would accept any misspelled name.
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

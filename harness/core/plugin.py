@@ -22,7 +22,6 @@ A user's `class Mine(System)` meets this module at three times:
 
 import inspect
 import re
-import typing
 from annotationlib import Format, get_annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
@@ -113,26 +112,10 @@ class Plugin:
     """The parent of the base classes."""
 
     def __init_subclass__(cls, **arguments: object) -> None:
-        # The base classes used to be protocols, so older code says `class Mine(System, Protocol)`.
-        # The hook of `Protocol` is skipped then, since it rejects parents that are not protocols.
-        if cast("type", typing.Protocol) not in cls.__bases__:
-            super().__init_subclass__(**arguments)
-
+        super().__init_subclass__(**arguments)
         base = find_base_class(cls)
-        if cls is base:
-            _allow_as_parent_of_protocols(base)
         _register_methods(base)
         _prefer_mixins(cls, base)
-
-
-def _allow_as_parent_of_protocols(base: type) -> None:
-    """Add a base class to the classes that a `Protocol` may extend although they are no protocols.
-
-    The metaclass of `Protocol` rejects other parents before any hook of ours runs.
-    Its list of exceptions is private; without that list, only such older code fails.
-    """
-    names_by_module = getattr(typing, "_PROTO_ALLOWLIST", {})
-    names_by_module[base.__module__] = [*names_by_module.get(base.__module__, ()), base.__name__]
 
 
 def _get_public_members(base: type) -> dict[str, object]:

@@ -12,14 +12,13 @@ directly, and is not a client's request. A *client core* is the logic of a clien
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import NoReturn, Protocol
 
 import msgspec
 
 from splitbrain.core.client import ClientCoreFactory, ClientFactory, Pushed, Request, Response
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Message
-from splitbrain.core.former_names import former_names
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implements, unwrapped
@@ -241,8 +240,3 @@ class OnlySimulated:
 
 def _refuse_hosts(system: OnlySimulated) -> NoReturn:
     raise UsageError(f"the system {system.name!r} runs in the simulator alone: use --cluster sim")
-
-
-# Keep the former names of renamed classes importable, with a deprecation warning.
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -23,7 +23,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal, Protocol
+from typing import Annotated, Literal, Protocol
 
 from msgspec import json
 
@@ -33,7 +33,6 @@ from splitbrain.core.evidence import Trace
 from splitbrain.core.facts import MINORITY, Facts, is_tolerance
 from splitbrain.core.fault import DrawContext
 from splitbrain.core.forced_stop import MAX_GRACE_S, STOP_SIGNALS
-from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.member_values import collect_promises
@@ -711,7 +710,3 @@ def recovery_bound_s(facts: Mapping[str, Value]) -> float:
 def has_default_recovery_bound(facts: Mapping[str, Value]) -> bool:
     """Return whether the system declares no bound of its own."""
     return not Facts(facts).declared_recovery_bound_s
-
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

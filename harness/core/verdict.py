@@ -11,8 +11,6 @@ from typing import Annotated, Any, NamedTuple
 from splitbrain.core.anomalies import Severity as Severity  # noqa: PLC0414 - exported
 from splitbrain.core.anomalies import severity_of as severity_of  # noqa: PLC0414
 from splitbrain.core.evidence import Evidence, Need
-from splitbrain.core.former_names import warn_once
-from splitbrain.core.gaps import Gap, convert_to_gaps
 from splitbrain.core.operation import Operation
 from splitbrain.core.plugin import (
     STRICT,
@@ -152,9 +150,6 @@ class Verdict:
     """Figures for the report, JSON values only."""
     judges: bool = True
     """False for statistics, which never make a run valid."""
-    # A `Gap` is the older form of an `AppliedRule`. `__post_init__` keeps both fields in step.
-    gaps: tuple[Gap, ...] = ()
-    """Some of `rules` again, in the form that earlier releases had."""
     warnings: tuple[str, ...] = ()
     """Lines that reports show below the run's verdict."""
     rules: tuple[AppliedRule, ...] = ()
@@ -172,17 +167,6 @@ class Verdict:
 
         ordered = sorted(self.anomalies, key=lambda anomaly: severity_of(anomaly.name))
         object.__setattr__(self, "anomalies", tuple(ordered))
-        if self.gaps or self.rules:
-            self._reconcile_gaps_and_rules()
-
-    def _reconcile_gaps_and_rules(self) -> None:
-        """Add the `gaps` to `rules`, and then derive `gaps` from `rules` again.
-
-        This is needed because verdicts of earlier releases record some rules only in `gaps`.
-        """
-        rules = _merge_records(self.rules, (gap.to_record() for gap in self.gaps))
-        object.__setattr__(self, "rules", rules)
-        object.__setattr__(self, "gaps", convert_to_gaps(rules))
 
     @staticmethod
     def of(anomalies: Iterable[Anomaly], /, **stats: Data) -> Verdict:
@@ -237,11 +221,6 @@ class Verdict:
             rules=_merge_records(self.rules, records),
         )
 
-    def with_gaps(self, gaps: Iterable[Gap]) -> Verdict:
-        """Do the same as `with_rules`, for checkers that were written for earlier releases."""
-        warn_once("Verdict.with_gaps", "Verdict.with_rules")
-        return self.with_rules(gap.to_record() for gap in gaps)
-
     def without(self, anomalies: Iterable[Anomaly]) -> Verdict:
         """Return the verdict without some of its anomalies; valid if they were the only ones."""
         removed_ids = {id(anomaly) for anomaly in anomalies}
@@ -260,8 +239,7 @@ def _merge_records(
 ) -> tuple[AppliedRule, ...]:
     """Append the new records to the existing ones, without duplicates.
 
-    A record that was converted to a `Gap` and back has lost its field `excused`, the name of the
-    excused anomaly. It still counts as a duplicate of the original.
+    A record is also a duplicate of one that differs only in naming the anomaly that it `excused`.
     """
     duplicates = set(existing)
     duplicates.update(replace(record, excused=None) for record in existing if record.excused)

@@ -7,9 +7,7 @@ which of these changes a run's edition includes.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-from splitbrain.core.former_names import former_names
 from splitbrain.core.value import Value
 
 
@@ -121,8 +119,3 @@ def merge_facts(system: Mapping[str, Value], workload: Mapping[str, Value]) -> M
 
 Drawable = Mapping[str, Sequence[Value]]
 """The values that a hunt may try, by the name of the option or parameter."""
-
-
-# Keep the names that this module had in earlier releases importable.
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

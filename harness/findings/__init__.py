@@ -9,10 +9,3 @@ The values that stores keep, such as `Symptom` and `Needs`, are in `core/finding
   `mistakes.py` warns about entries of that file.
 - `earlier.py` keeps the plans that `hunt --known` repeats.
 """
-
-from typing import TYPE_CHECKING
-
-from splitbrain.core.former_names import former_names
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

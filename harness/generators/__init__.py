@@ -4,9 +4,6 @@
 `limit`, `time_limit`, `rate` and the others combine them; `simulate` runs one without a cluster.
 """
 
-from typing import TYPE_CHECKING
-
-from splitbrain.core.former_names import former_names
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation, Pending
 from splitbrain.generators.base import DONE
 from splitbrain.generators.choice import mix, soonest
@@ -65,6 +62,3 @@ __all__ = [
     "time_limit",
     "until_ok",
 ]
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -9,12 +9,10 @@ the generator that has no operations left.
 """
 
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.former_names import former_names
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation, Pending
 from splitbrain.generators.base import DONE, Step
 
@@ -169,7 +167,3 @@ def each_worker(generator: Generator) -> Generator:
 def each_process(generator: Generator) -> Generator:
     """Return a generator of which every process has a copy, which ends with the process."""
     return EachWorker(generator, by_process=True)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

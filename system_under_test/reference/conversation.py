@@ -3,10 +3,8 @@
 from collections.abc import Container, Generator, Mapping
 from dataclasses import dataclass
 
-from splitbrain.core.client import (  # noqa: F401 - some are only former names
+from splitbrain.core.client import (
     Answer,
-    ClientCore,
-    ClientCoreFactory,
     Conversation,
     Fail,
     Info,
@@ -18,7 +16,6 @@ from splitbrain.core.client import (  # noqa: F401 - some are only former names
     Unreachable,
 )
 from splitbrain.core.value import Value
-from splitbrain.deprecated.clients import HasConverse
 
 
 def reply_of(response: Response) -> Reply:
@@ -61,7 +58,7 @@ def ask_leader(
 
 
 @dataclass(slots=True, kw_only=True)
-class LeaderClient(HasConverse):
+class LeaderClient:
     """Talks to one node, and to the leader that it names; sessions have no state.
 
     `served_by` is the node that answered in the end.

@@ -19,7 +19,6 @@ from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
-from splitbrain.deprecated.clients import with_exchange
 from splitbrain.system_under_test.reference.host_python import PYTHONS, find_python
 from splitbrain.system_under_test.reference.node import bundle, bytecode_cache
 from splitbrain.system_under_test.reference.node.config import option_defaults, read_config
@@ -209,7 +208,7 @@ class ReferenceSystem[N](SimulatedService, System):
 
     def client(self, vocabulary: Vocabulary, topology: Topology) -> ClientFactory:
         """Return a factory of clients that talk to nodes over TCP."""
-        make_core = with_exchange(self.client_core(vocabulary, topology))
+        make_core = self.client_core(vocabulary, topology)
 
         def make() -> Client:
             return NodeClient(core=make_core(), addresses=topology.addresses, port=PORT)

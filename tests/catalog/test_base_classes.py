@@ -1,4 +1,4 @@
-"""Plug-ins that inherit get working defaults and typed promises; older ones keep their meaning."""
+"""Plug-ins that inherit get working defaults and typed promises."""
 
 import pickle
 import re
@@ -29,7 +29,6 @@ from splitbrain import (
 )
 from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.checkers.shared.adapter import adapt_checker
-from splitbrain.core import fault, system
 from splitbrain.core.errors import ContractError
 from splitbrain.core.operation import REGISTER
 from splitbrain.core.plugin import implemented
@@ -41,7 +40,6 @@ from splitbrain.system_under_test.databases.etcd.system import Etcd
 from splitbrain.system_under_test.protocols.etcd import EtcdProtocol
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 LEASE = {"lock_lease_s": 2.0}
 ETCD = {"recovery_bound_s": 15.0, "stops_on_corruption": True, **LEASE}
 TOPOLOGY = Topology(addresses={"n1": "127.0.0.1"})
@@ -202,23 +200,6 @@ def test_a_method_is_used_only_if_the_one_that_it_needs_is_usable(needed, is_use
     assert is_warned != is_used
 
 
-def test_former_protocols_can_be_inherited_in_any_order_and_asked_for():
-    class Leads(system.Primaries):
-        def primaries(self, topology):
-            return ("n1",)
-
-    for bases in ((System, Leads, system.DeclaresNodes), (Leads, system.Dump, System), (Leads,)):
-        tested = loaded(*bases)
-        assert (tested.primaries(TOPOLOGY), warnings_of(tested)) == (("n1",), ())
-        assert isinstance(tested, system.Primaries)
-        assert not isinstance(tested, system.Settled | system.RunsFromHome)
-    assert isinstance(Etcd(), system.RunsFromHome)
-    assert not isinstance(Etcd(), Leads)
-    assert not isinstance(System(), system.DeclaresOperations)
-    assert not isinstance(CutAll(), fault.Prepares | fault.DeclaresParams)
-    assert fault.Nemesis is Nemesis
-
-
 TYPED = """
 from splitbrain import Checker, Evidence, Nemesis, Program, RedisProtocol, ResolvedFault, System
 from splitbrain import Testbed, Topology, Verdict, override
@@ -306,15 +287,3 @@ def test_mypy_reports_wrong_types_and_misspelt_overrides(repository: Path, tmp_p
     reported = {int(line) for line in re.findall(r"typed.py:(\d+): error", output)}
     wrong = {number for number, line in enumerate(TYPED.splitlines(), 1) if "# wrong" in line}
     assert reported == wrong, output
-
-
-def test_a_protocol_of_an_earlier_program_may_extend_a_base_class():
-    from typing import Protocol
-
-    class WithPort(System, Protocol):
-        port: int
-
-    class Mine(WithPort):
-        port = 1
-
-    assert (Mine().name, Mine().port) == ("mine", 1)

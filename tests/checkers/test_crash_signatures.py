@@ -8,7 +8,8 @@ import pytest
 
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.log_messages import normalise_message
-from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, Logs
+from splitbrain.checkers.every_run.log_tally import ANOMALY_LIMIT
+from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.checkers.every_run.stack_frames import parse_logged_stack
 from splitbrain.core.evidence import Evidence, ExpectedEvidence, Log
 from splitbrain.core.findings import former_signature

@@ -2,7 +2,9 @@ import traceback
 
 import pytest
 
-from splitbrain.checkers.every_run.logs import ANOMALY_LIMIT, LINE_LIMIT, Logs
+from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
+from splitbrain.checkers.every_run.log_tally import ANOMALY_LIMIT
+from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.journal import FaultEvent, FaultState

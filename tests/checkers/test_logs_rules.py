@@ -4,14 +4,11 @@ import pytest
 from timed_runs import fault, ns, op, timed_run
 
 from splitbrain.checkers.every_run.daemon_exits import LAST_MESSAGES
-from splitbrain.checkers.every_run.logs import (
-    ABORT_LINES,
-    ANOMALY_LIMIT,
-    MESSAGE_LINES,
-    TRACEBACK_LINES,
-    WARNING_LIMIT,
-    Logs,
-)
+from splitbrain.checkers.every_run.exit_reports import ABORT_LINES
+from splitbrain.checkers.every_run.log_patterns import MESSAGE_LINES
+from splitbrain.checkers.every_run.log_search import TRACEBACK_LINES
+from splitbrain.checkers.every_run.log_tally import ANOMALY_LIMIT, WARNING_LIMIT
+from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.evidence import ExpectedEvidence, Log
 from splitbrain.core.rules import Rule
 

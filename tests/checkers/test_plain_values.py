@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from splitbrain import Anomaly, Checker, History, Operation, Outcome, Status, judge
-from splitbrain.core.gaps import Gap
+from splitbrain.core.rules import AppliedRule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import invalid
 
@@ -92,7 +92,7 @@ def test_rows_of_the_frame_become_operations(rows):
         ({"signature": [1]}, {}),
         ({"order": "first"}, {}),
         ({}, {"stats": [1]}),
-        ({}, {"gaps": [Gap("lost-log", "gone", node=1)]}),
+        ({}, {"rules": [AppliedRule(rule="lost-log", text="gone", node=1)]}),
         ({}, {"warnings": None}),
     ],
 )

@@ -26,7 +26,7 @@ def judged(operations, faults=(), **fields):
 
 
 def gaps(operations, faults=(), **fields):
-    return [Rule.named(gap.kind) for gap in judged(operations, faults, **fields).gaps]
+    return [Rule.named(record.rule) for record in judged(operations, faults, **fields).rules]
 
 
 def counted(rows, begin, end):

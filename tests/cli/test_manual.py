@@ -21,8 +21,6 @@ SOURCES = ("harness", "checkers", "nemeses", "workloads", "system_under_test")
         ("docs/start/tutorial.md", "start/tutorial.md"),
         ("databases", "databases/README.md"),
         ("findings", "findings.md"),
-        ("recall", "../benchmarks/recall.md"),
-        ("errors", "databases/README.md"),
     ],
 )
 def test_a_page_is_found_by_its_name_or_the_last_part(name, file, repository, capsys):

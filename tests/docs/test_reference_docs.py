@@ -138,7 +138,7 @@ def test_the_listed_fields_are_those_of_the_output(
     verdict = found["checkers"]["linearizable"]
     anomaly = verdict["anomalies"][0]
     optional = {"version", "ready_s", "minimal", "failure", "error", "interrupted"}
-    optional |= {"gaps", "rules", "warnings", "notes", "repetitions", "known_findings"}
+    optional |= {"rules", "warnings", "notes", "repetitions", "known_findings"}
     optional |= {"builds"}
     assert first_cells(page, "result") == {*found, *optional, "shrunk"}
     assert first_cells(page, "verdict") == set(verdict)

@@ -17,7 +17,6 @@ BROKEN = {
     ],
     "layers": [
         ("core/value.py", "import splitbrain.store.run_directory"),
-        ("core/value.py", "import splitbrain.deprecated.names"),
         ("generators/__init__.py", "import splitbrain.report"),
         ("controller/control.py", "import splitbrain.cluster"),
         ("nemeses/partition.py", "import splitbrain.checkers"),

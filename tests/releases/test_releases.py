@@ -1,7 +1,7 @@
-"""What people wrote and stored with earlier releases works in this one.
+"""What people stored with earlier releases works in this one.
 
-Each release has a folder, named after its commit: `programs` are the examples of its documentation,
-`runs` are runs that it stored with `splitbrain run --cluster sim`, without their HTML pages:
+Each release has a folder, named after its commit. Its `runs` were stored with
+`splitbrain run --cluster sim`, and lack only their HTML pages:
 
     valid       --nemesis partition,kill --nodes 3 --time-limit 6 --rate 50 --seed 5
     stale-read  --bug stale-read --rate 30 --seed 3
@@ -20,7 +20,7 @@ each with `--time-limit 5 --rate 50 --seed 1`:
 
     missed-objective  --nemesis kill --nodes 1 --objective max_outage_s=0.5
                       --time-limit 5 --rate 50 --seed 1
-    steps             the test of a deposed leader in `programs/suites/writing_tests.py`, with
+    steps             the test of a deposed leader in that release's guide to writing tests, with
                       `rate=50, seed=1`, and then a block with `cluster.require(max_failed=0)`
     upgrade           --cluster embedded --upgrade-to pre_vote=false --test-count 1 --nemesis none
                       --nodes 3 --time-limit 1 --rate 15 --seed 1
@@ -35,26 +35,19 @@ each with `--time-limit 5 --rate 50 --seed 1`:
 
 import dataclasses
 import json
-import os
 import re
-import runpy
 import shutil
-import subprocess
-import sys
-import warnings
 from pathlib import Path
 
 import pytest
 
 from splitbrain import fault_lives
 from splitbrain.cli.main import run_command
-from splitbrain.deprecated.names import MODULES, MOVED, NAMES
 from splitbrain.runs.simulate import simulate
 from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.name for path in HERE.iterdir() if (path / "programs").is_dir())
 EXIT_CODES = {
     "valid": 0,
     "store": 0,
@@ -85,26 +78,6 @@ RULES = {
 """A rule that applies to each of these runs."""
 
 
-def each_version_of(*patterns: str) -> pytest.MarkDecorator:
-    """Give a test the programs of each release, but only once if the named files are the same."""
-    versions: dict[tuple[bytes, ...], str] = {}
-    for release in RELEASES:
-        files = sorted(file for one in patterns for file in (HERE / release / "programs").glob(one))
-        assert files, f"{release} has none of {patterns}"
-        versions.setdefault(tuple(file.read_bytes() for file in files), release)
-    return pytest.mark.parametrize("programs", [*versions.values()], indirect=True)
-
-
-@pytest.fixture
-def programs(
-    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Path:
-    """A folder with the programs of a release, as the current one."""
-    shutil.copytree(HERE / request.param / "programs", tmp_path, dirs_exist_ok=True)
-    monkeypatch.chdir(tmp_path)
-    return tmp_path
-
-
 @pytest.fixture
 def stored(tmp_path: Path, release: str, run: str) -> Path:
     return Path(shutil.copytree(HERE / release / "runs" / run, tmp_path / "store" / run))
@@ -120,50 +93,6 @@ def test_every_release_of_the_changelog_has_stored_runs(repository: Path):
     versions = {json.loads(file.read_text())["version"] for file in results}
     assert "0.1.0" in dated
     assert set(dated) - versions <= {__version__}  # its folder is named after the final commit
-
-
-@pytest.mark.thorough
-@pytest.mark.usefixtures("programs")
-@each_version_of("workloads/*.py")
-def test_a_workload_of_ones_own_runs():
-    run = "run --cluster sim --workload workloads/hot_key.py:HotKey"
-    assert command(f"{run} --nemesis partition --time-limit 8 --rate 100 --seed 2") == 0
-    assert command(f"{run} --bug stale-read --seed 1") == 1
-
-
-@pytest.mark.thorough
-@pytest.mark.usefixtures("programs")
-@each_version_of("nemeses/*.py", "checkers/*.py")
-def test_nemeses_and_a_checker_of_ones_own_run():
-    run = "run --cluster sim --time-limit 12 --seed 1 --checker checkers/rising.py:RisingIndex"
-    first = "hermit.py:Hermit" if Path("nemeses/hermit.py").exists() else "isolate.py:Isolate"
-    nemeses = f"nemeses/{first},nemeses/reboot.py:Reboot"
-    assert command(f"{run} --nemesis {nemeses}") == 0
-
-
-@pytest.mark.thorough
-@pytest.mark.usefixtures("programs")
-@each_version_of("systems/*.py")
-def test_a_simulated_system_of_ones_own_runs():
-    run = "run --system systems/copies.py:Copies --cluster sim --seed 2 --time-limit 10"
-    assert command(f"{run} --nemesis partition,kill") == 0
-
-
-@each_version_of("*.py")
-def test_python_programs_run(programs: Path):
-    for program in programs.glob("*.py"):
-        runpy.run_path(str(program))
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    "programs", sorted(path.parts[-3] for path in HERE.glob("*/programs/suites")), indirect=True
-)
-def test_suites_for_pytest_pass(programs: Path):
-    # They are not named test_*.py, so that this session does not collect them.
-    suites = sorted(programs.glob("suites/*.py"))
-    options = ("-q", "--cluster", "sim", "--splitbrain-store", "store")
-    subprocess.run([sys.executable, "-m", "pytest", *options, *suites], check=True)
 
 
 @pytest.mark.thorough(after=1)
@@ -220,44 +149,15 @@ def test_a_replay_takes_the_steps_and_judges_their_objective(stored: Path):
 def test_a_run_from_before_there_were_seals_is_asked_about_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ):
-    shutil.copytree(HERE / "e8085e7" / "programs", tmp_path, dirs_exist_ok=True)
+    (tmp_path / "mine.py").write_text("from splitbrain.workloads.register import Register\n")
     run = Path(shutil.copytree(HERE / "e8085e7" / "runs" / "valid", tmp_path / "run"))
     plan = json.loads((run / "plan.json").read_text())
-    (run / "plan.json").write_text(json.dumps({**plan, "workload": "workloads/hot_key.py:HotKey"}))
+    (run / "plan.json").write_text(json.dumps({**plan, "workload": "mine.py:Register"}))
     monkeypatch.chdir(tmp_path)
     assert command("run --replay run") == 254
     assert "has no seal" in capsys.readouterr().err
     assert command("run --replay run --trust") == 0
     assert command("run --replay run") == 0
-
-
-@pytest.mark.thorough
-def test_each_former_name_leads_somewhere():
-    code = f"""
-import importlib, warnings
-warnings.simplefilter("ignore")
-for module, names in {[(module, [*names]) for module, names in NAMES.items()]!r}:
-    for name in names:
-        getattr(importlib.import_module(module), name)
-for module in {[*MODULES]!r}:
-    assert importlib.import_module(module).__all__
-for module in {[*MOVED]!r}:
-    importlib.import_module(module)
-"""
-    subprocess.run([sys.executable, "-c", code], check=True, env={**os.environ, "COLUMNS": "80"})
-
-
-def test_former_names_warn_once(monkeypatch: pytest.MonkeyPatch):
-    from splitbrain.core import cluster, facets
-
-    monkeypatch.setattr("splitbrain.core.former_names._warned", set())
-    with pytest.warns(DeprecationWarning, match=r"core\.cluster\.Trouble is now .*PacketFault"):
-        assert cluster.Trouble is facets.PacketFault
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        assert cluster.Trouble is facets.PacketFault
-    with pytest.raises(AttributeError, match="has no attribute 'Misspelt'"):
-        _ = cluster.Misspelt
 
 
 def test_faults_and_schedules_can_be_changed_as_dataclasses():
@@ -270,23 +170,6 @@ def test_faults_and_schedules_can_be_changed_as_dataclasses():
     assert dataclasses.replace(Schedule((fault,)), faults=(longer,)).faults == (longer,)
     assert dataclasses.replace(PacketFault(loss=0.5), delay_ms=3.0).loss == 0.5
     assert dataclasses.asdict(fault)["start"]["s"] == 1.0
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_exported_names_of_e26d206_do_what_they_did():
-    from splitbrain import catalog
-    from splitbrain.checkers.models import CasRegister
-    from splitbrain.dealing import Crew, CrewLostError, crew, deal
-
-    assert (catalog.FILE_NAMES, catalog.SIMULATED_RATE_HZ, len(catalog.BUGS)) == (4, 30.0, 5)
-    assert catalog.expanded(asked=["kill"]) == (("kill",), frozenset())
-    model = CasRegister()
-    assert model.step(model.initial(1), "cas", [1, 2], None, applied=True) == model.initial(2)
-    assert model.step(model.initial(1), "read", None, 2, True) is None
-    with crew(workers=1) as workers:
-        assert Crew in type(workers).__mro__
-        assert [job.result() for jobs in deal(workers, abs, [(-1,)]) for job in jobs] == [1]
-    assert issubclass(CrewLostError, Exception)
 
 
 def test_records_of_stored_traces_are_joined_like_tuples():

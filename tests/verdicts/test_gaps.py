@@ -47,7 +47,7 @@ def fault(effect):
 )
 def test_an_operation_that_nearly_always_failed(steps, status, kinds):
     verdict = Stats(0, 0).check(run(*steps, ("poll", "ok"), ("cas", "ok")))
-    assert (verdict.status, [gap.kind for gap in verdict.gaps]) == (status, kinds)
+    assert (verdict.status, [record.rule for record in verdict.rules]) == (status, kinds)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_an_observation_that_cannot_be_stored_is_lost_evidence(found, status):
     checker = SimpleNamespace(name="own", needs={Need.OBSERVATIONS}, check=lambda _: verdict)
     verdicts = judge_all([checker], run(lambda at: encode_push(0, "got", 0, "\udcff", at)[0]))
     assert overall(verdicts) == status
-    assert [gap.kind for gap in verdicts["own"].gaps] == ["lost-observation"]
+    assert [record.rule for record in verdicts["own"].rules] == ["lost-observation"]
 
 
 @pytest.mark.parametrize("own_clients", [False, True])

@@ -12,7 +12,6 @@ from timed_runs import fault, op, timed_run
 
 from splitbrain.analysis.controller_pause import overload_note
 from splitbrain.cli.main import run_command
-from splitbrain.core import gaps
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.evidence import DISTURBED_FACT, LEFTOVER_FACT, Evidence, Need
 from splitbrain.core.guarantee import UNPROMISED_CHECKERS_FACT
@@ -100,7 +99,7 @@ def test_the_excuse_of_a_checker_is_in_every_output():
     assert result_from_value(result_to_value(result)).rules == result.rules
 
 
-def test_gaps_that_an_earlier_release_stored_are_rules_and_stay_in_the_output():
+def test_gaps_that_an_earlier_release_stored_are_rules():
     down = {"kind": "down-daemon", "text": "down", "node": "n1", "daemon": "db"}
     lost = {"kind": "lost-observation", "text": "large", "node": None, "daemon": None}
     rules = [
@@ -112,18 +111,8 @@ def test_gaps_that_an_earlier_release_stored_are_rules_and_stay_in_the_output():
     result = judge_run(Case(label="", path=Path("run"), verdicts=stored.verdicts))
     assert result.status == "unknown"
     assert [it.rule for it in result.rules] == ["since-removed", "lost-observation", "down-daemon"]
-    assert result_as_json(result)["gaps"] == [lost, down]
-    assert [*result_to_value(result)["verdicts"]["mine"]["gaps"]] == [lost, down]
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-@pytest.mark.parametrize(("name", "is_valid"), [("ENDED_DAEMON", True), ("DOWN_DAEMON", False)])
-def test_a_checker_can_still_add_gaps(name, is_valid):
-    gap = gaps.Gap(gaps.GapKind[name], "gone", "n1")
-    verdict = judged(valid().with_gaps([gap])).verdicts["mine"]
-    assert verdict.valid == gap.allows_valid == is_valid
-    assert verdict.gaps[0].kind is gap.kind
-    assert (verdict.gaps, verdict.rules) == ((gap,), (Rule[name].record("gone", node="n1"),))
+    assert result.rules[-1].daemon == "db"
+    assert "gaps" not in result_to_value(result)["verdicts"]["mine"]
 
 
 def test_a_rule_whose_text_is_shown_anyway_is_only_named():

@@ -7,9 +7,10 @@ logs each step before it answers, so no crash loses anything. Other nodes pass r
 
 from collections import defaultdict, deque
 
+from splitbrain.core.client import Request
 from splitbrain.core.operation import OPENING_BALANCES
 from splitbrain.core.simulated import OnlySimulated
-from splitbrain.system_under_test.reference.conversation import Request, reply_of
+from splitbrain.system_under_test.reference.conversation import reply_of
 from splitbrain.system_under_test.reference.node.effects import (
     Persist,
     Received,

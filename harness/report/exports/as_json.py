@@ -32,7 +32,7 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
     - "minimal": the minimal histories, if they were requested and found.
     - "failure": if the harness itself failed.
     - "interrupted": if the run was interrupted.
-    - "known_findings", "gaps", "impact", "rules", "warnings" and "notes": if there are any.
+    - "known_findings", "impact", "rules", "warnings" and "notes": if there are any.
 
     These fields of an anomaly are optional:
     - "cycle": if it has a cycle.
@@ -47,7 +47,6 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
         "checkers": {name: _verdict(verdict, account) for name, verdict in result.verdicts.items()},
     }
     level = CheckedLevel.from_facts(result.evidence.facts)
-    gaps = dict.fromkeys(gap for verdict in result.verdicts.values() for gap in verdict.gaps)
     # A term is a period in which one node led. Finding them is slow, so only invalid runs do it.
     terms = account.terms if result.status is Status.INVALID else ()
     optional: dict[str, Value] = {
@@ -66,7 +65,6 @@ def result_as_json(result: RunResult) -> dict[str, Value]:
         "interrupted": result.interrupted or None,
         "known_findings": msgspec.to_builtins(result.known_findings) or None,
         "rules": msgspec.to_builtins(result.rules) or None,
-        "gaps": msgspec.to_builtins([*gaps]) or None,
         "warnings": list(result.warnings) or None,
         "notes": list(result.notes) or None,
     }

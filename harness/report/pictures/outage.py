@@ -7,10 +7,10 @@ from splitbrain.analysis.suspects import nodes_of
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import from_canonical
 from splitbrain.core.verdict import Anomaly
-from splitbrain.deprecated.phrases import infer_outage_scope
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.pictures.picture import Cell, Picture, mark_cell, nodes_shown
+from splitbrain.store.outage_scope import infer_outage_scope
 
 
 def outage_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Picture | None:

@@ -4,10 +4,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import Field
 from functools import partial
 from importlib import resources
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from splitbrain.core.client import ClientFactory
-from splitbrain.core.former_names import former_names
 from splitbrain.core.guarantee import Guarantee
 from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
@@ -143,7 +142,3 @@ def package_file(package: str | None, name: str) -> bytes:
     """Return a file of a package."""
     assert package is not None
     return (resources.files(package) / name).read_bytes()
-
-
-if not TYPE_CHECKING:
-    __getattr__ = former_names(__name__)

@@ -224,7 +224,7 @@ def test_every_output_names_what_a_run_could_not_do(driver, kind, text, capsys):
     run_command([*IN_MEMORY, "--operation-timeout", "4", "--json"])
     found = last_object(capsys)
     assert found["verdict"] == "unknown"
-    assert any(gap["kind"] == kind and text in gap["text"] for gap in found["gaps"])
+    assert any(it["rule"] == kind and text in it["text"] for it in found["rules"])
     assert text in Path("store/latest/report.html").read_text()
     run_command(["show", "store/latest"])
     assert text in " ".join(capsys.readouterr().out.split())

@@ -1,13 +1,12 @@
 """Anti-entropy costs what differs, not what is stored: otherwise a long run comes to a halt."""
 
-import warnings
-
 import pytest
 from store_cluster import StoreCluster
 
 from splitbrain.system_under_test.reference.node.store import anti_entropy
 from splitbrain.system_under_test.reference.node.store.anti_entropy import AntiEntropy
 from splitbrain.system_under_test.reference.node.store.cell import digest
+from splitbrain.system_under_test.reference.node.store.hash_tree import leaf_of
 from splitbrain.system_under_test.reference.node.store.replica import Replica
 
 KEYS = 640
@@ -72,10 +71,7 @@ def test_confirmed_tombstones_are_not_visited_by_comparisons(monkeypatch):
     assert not confirmations
 
 
-def test_released_names_of_hashes_and_tombstones_work(monkeypatch):
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        from splitbrain.system_under_test.node.store.anti_entropy import leaf_of
-
+def test_a_replica_hashes_a_cell_and_lets_its_tombstone_leave(monkeypatch):
     stores = calls_of(monkeypatch, Replica, "store")
     cluster = StoreCluster(3)
     cluster.run_for(1.0)
