@@ -49,16 +49,16 @@ class Response:
         return default
 
 
-class _ResponseReader:
+class ResponseReader:
     """Reads the responses of one socket. The parser calls the attributes named `on_...`."""
 
     def __init__(self) -> None:
         self.keeps_alive = False
+        self.is_complete = False
         self._reason = bytearray()
         self._body = bytearray()
         self._headers: dict[bytes, bytes] = {}
         self._response: Response | None = None
-        self._is_complete = False
         self.on_status = self._reason.extend
         self.on_body = self._body.extend
         self.on_header = self._headers.__setitem__
@@ -77,20 +77,14 @@ class _ResponseReader:
         self._headers.clear()
 
     def on_message_complete(self) -> None:
-        self._is_complete = self._response is not None
+        self.is_complete = self._response is not None
 
     def read(self, source: socket.socket, method: str) -> Response:
         """Read the next response. After an error this reader is of no more use."""
-        while not self._is_complete:
-            received = source.recv(_RECEIVED_BYTES)
-            if not received:
+        while not self.is_complete:
+            if not self.receive(source):
                 self._require_open_ended()
                 break
-            try:
-                self._parser.feed_data(received)
-            except (HttpParserError, HttpParserUpgrade) as error:
-                reason = error.__context__ or error
-                raise HTTPException(f"the response is not HTTP: {reason}") from error
             # A response to HEAD has no body, but the parser expects one. It would misread the next
             # response, so the connection is not used again.
             if method == "HEAD" and self._response is not None:
@@ -98,11 +92,29 @@ class _ResponseReader:
                 break
         response = self._response
         self._response = None
-        self._is_complete = False
+        self.is_complete = False
         assert response is not None
         response.body = bytes(self._body)
         self._body.clear()
         return response
+
+    def receive(self, source: socket.socket) -> bool:
+        """Parse what one read from the socket returns; return False if the server has closed it."""
+        received = source.recv(_RECEIVED_BYTES)
+        if not received:
+            return False
+        try:
+            self._parser.feed_data(received)
+        except (HttpParserError, HttpParserUpgrade) as error:
+            reason = error.__context__ or error
+            raise HTTPException(f"the response is not HTTP: {reason}") from error
+        return True
+
+    def take_lines(self) -> list[bytes]:
+        """Remove the complete lines from the body so far, and return them."""
+        *lines, rest = bytes(self._body).split(b"\n")
+        self._body[:] = rest
+        return lines
 
     def _require_open_ended(self) -> None:
         """Raise if the server has closed the connection before the response was complete.
@@ -127,7 +139,7 @@ class HTTPConnection:
         self.sock: socket.socket | None = None
         self._address = host, port
         self._host = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        self._reader: _ResponseReader | None = None
+        self._reader: ResponseReader | None = None
         self._unanswered_method: str | None = None
 
     def connect(self) -> None:
@@ -135,7 +147,7 @@ class HTTPConnection:
         if self.sock is None:
             self.sock = socket.create_connection(self._address, self.timeout)
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._reader = _ResponseReader()
+            self._reader = ResponseReader()
 
     def request(
         self,
@@ -179,7 +191,7 @@ class HTTPConnection:
             raise InvalidURL(f"{url!r} has characters that need urllib.parse.quote")
         # Keyed by the name in lower case, so that the caller's headers replace the defaults.
         lines = {"host": f"Host: {self._host}\r\n"}
-        if length or method in _METHODS_WITH_BODY:
+        if (length or method in _METHODS_WITH_BODY) and "Transfer-Encoding" not in headers:
             lines["content-length"] = f"Content-Length: {length}\r\n"
         for name, value in headers.items():
             text = value.decode("latin-1") if isinstance(value, bytes) else str(value)

@@ -33,7 +33,7 @@ from splitbrain.system_under_test.client.address import settings_at
 from splitbrain.system_under_test.client.connected_client import Meaning
 from splitbrain.system_under_test.client.database_client import DatabaseClient, SessionLocks
 from splitbrain.system_under_test.client.json_text import json_text
-from splitbrain.system_under_test.databases.etcd.http_connection import HttpConnection
+from splitbrain.system_under_test.databases.etcd.http_connection import GatewayConnection
 from splitbrain.system_under_test.databases.shared.data_types import (
     CounterClient,
     perform_in_memory,
@@ -89,12 +89,13 @@ class Gateway:
         settings = settings_at(address, port=PORT, tls=False, login=None)
         self._address = address
         self._login = settings["login"]
-        self._http = HttpConnection(address, settings["port"], timeout_s)
+        self._http = GatewayConnection(address, settings["port"], timeout_s)
         if settings["tls"]:
             self._http.encrypt()
 
     def limit(self, timeout_s: float) -> None:
-        self._http.socket.settimeout(timeout_s)
+        if self._http.sock is not None:
+            self._http.sock.settimeout(timeout_s)
 
     def post(self, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
         """Send a request, and return the answer.
@@ -115,10 +116,10 @@ class Gateway:
     def _authenticate(self, *, needs_new_token: bool) -> None:
         login = self._login or {"name": self.user, "password": self.user}
         cache_key = (self._address, login["name"])
-        self._http.headers = ""
+        self._http.headers = {}
         if needs_new_token or cache_key not in TOKENS:
             TOKENS[cache_key] = self._post("/v3/auth/authenticate", login)["token"]
-        self._http.headers = f"Authorization: {TOKENS[cache_key]}\r\n"
+        self._http.headers = {"Authorization": TOKENS[cache_key]}
 
     def present_revision(self) -> int:
         """Return the revision that this node has reached, without consulting the leader.
@@ -144,7 +145,7 @@ class Gateway:
         return self._http.lines(path, json.dumps(body).encode())
 
     def converse(self, path: str) -> Iterator[list[bytes] | None]:
-        """Begin a stream in both directions; see `HttpConnection.converse`."""
+        """Begin a stream in both directions; see `GatewayConnection.converse`."""
         return self._http.converse(path)
 
     def say(self, message: Mapping[str, Any]) -> None:
@@ -153,7 +154,7 @@ class Gateway:
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
-            self._http.socket.close()
+            self._http.close()
 
 
 def error_of(answer: Mapping[str, Any]) -> EtcdError:

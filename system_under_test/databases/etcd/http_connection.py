@@ -1,7 +1,4 @@
-"""An HTTP connection for many small requests.
-
-`http.client` spends more time parsing headers than the harness spends on the rest of an operation.
-On embedded hosts, clients and database share the processor, so that slows the database down.
+"""What etcd's gateway needs beyond `HTTPConnection`: TLS, and responses that are streams.
 
 `post` can be repeated. `lines` and `converse` start a stream, which is the connection's last
 request.
@@ -10,76 +7,61 @@ request.
 import socket
 import ssl
 from collections.abc import Iterator
-from http.client import CannotSendRequest, HTTPException, RemoteDisconnected
+from http.client import CannotSendRequest, RemoteDisconnected
+from typing import override
 
-from httptools import HttpParserError, HttpResponseParser
-
+from splitbrain.system_under_test.client.http_connection import HTTPConnection, ResponseReader
 from splitbrain.util.linux import TCP_KEEP_IDLE
 
 _KEEPALIVE_S = 1
-_RECEIVED_BYTES = 65536
-_OPEN_ENDED = "Transfer-Encoding: chunked\r\nConnection: close"
+_OPEN_ENDED = {"Transfer-Encoding": "chunked", "Connection": "close"}
 """The headers of a request whose body is sent piece by piece. Without "Connection: close", Go's
 server would read the whole request before it answers."""
 
 
-class _Response:
-    """Collects one response. The parser calls `on_body` and `on_message_complete` by name."""
-
-    def __init__(self) -> None:
-        self.pieces: list[bytes] = []
-        self.on_body = self.pieces.append
-        self.is_complete = False
-
-    def on_message_complete(self) -> None:
-        self.is_complete = True
-
-    def take_lines(self) -> list[bytes]:
-        """Remove the complete lines from the pieces, and return them."""
-        *lines, rest = b"".join(self.pieces).split(b"\n")
-        self.pieces[:] = [rest]
-        return lines
-
-
-class HttpConnection:
+class GatewayConnection(HTTPConnection):
     """Sends one POST at a time, and never reconnects. Raises: OSError when it cannot connect."""
 
     def __init__(self, address: str, port: int, timeout_s: float) -> None:
-        self.socket = socket.create_connection((address, port), timeout_s)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._host = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
-        self._is_ready = True
-        self.headers = ""
-        """Further lines for the head of each request."""
+        super().__init__(address, port, timeout_s)
+        super().connect()
+        assert self.sock is not None
+        self.socket = self.sock
+        """Unlike `sock`, it stays when it is closed."""
+        self.headers: dict[str, str] = {}
+        """Further headers of each request."""
+
+    @override
+    def connect(self) -> None:
+        if self.sock is None:
+            raise CannotSendRequest("the connection has ended with an earlier request")
 
     def encrypt(self) -> None:
         """Begin TLS, without verifying the server's certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
-        self.socket = context.wrap_socket(self.socket)
+        self.sock = self.socket = context.wrap_socket(self.socket)
 
     def post(self, path: str, body: bytes) -> tuple[int, bytes]:
         """Send a request; return the status and the body of its response.
 
         Raises: OSError or HTTPException when the connection breaks or the response is incomplete.
         """
-        parser, response = self._send(path, body)
-        while not response.is_complete:
-            self._receive(parser)
-        self._is_ready = True
-        return parser.get_status_code(), b"".join(response.pieces)
+        self.request("POST", path, body, self.headers)
+        response = self.getresponse()
+        return response.status, response.body
 
     def lines(self, path: str, body: bytes) -> Iterator[bytes]:
         """Send the connection's last request, and yield the response's lines as they arrive."""
-        return self._lines(*self._send(path, body))
+        self.request("POST", path, body, self.headers)
+        return self._lines(ResponseReader())
 
-    def _lines(self, parser: HttpResponseParser, response: _Response) -> Iterator[bytes]:
-        while not response.is_complete:
-            self._receive(parser)
-            yield from response.take_lines()
-        # What is left is a last line without a newline, or nothing.
-        yield from filter(None, response.pieces)
+    def _lines(self, reader: ResponseReader) -> Iterator[bytes]:
+        while not reader.is_complete:
+            yield from self._receive_lines(reader)
+        if last_line := reader.read(self.socket, "POST").body:  # it has no newline
+            yield last_line
 
     def converse(self, path: str) -> Iterator[list[bytes] | None]:
         """Begin the connection's last request, whose body `say` sends while the response arrives.
@@ -91,40 +73,22 @@ class HttpConnection:
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option in (TCP_KEEP_IDLE, socket.TCP_KEEPINTVL):
             self.socket.setsockopt(socket.IPPROTO_TCP, option, _KEEPALIVE_S)
-        return self._batches(*self._send(path, None))
+        self.request("POST", path, headers=self.headers | _OPEN_ENDED)
+        return self._batches(ResponseReader())
 
     def say(self, text: bytes) -> None:
         """Send one more chunk of the request that `converse` began."""
         self.socket.sendall(b"%x\r\n%b\r\n" % (len(text), text))
 
-    def _batches(
-        self, parser: HttpResponseParser, response: _Response
-    ) -> Iterator[list[bytes] | None]:
-        while not response.is_complete:
+    def _batches(self, reader: ResponseReader) -> Iterator[list[bytes] | None]:
+        while not reader.is_complete:
             try:
-                self._receive(parser)
+                yield self._receive_lines(reader)
             except TimeoutError:
                 yield None
-            else:
-                yield response.take_lines()
         raise RemoteDisconnected("the response has ended")
 
-    def _send(self, path: str, body: bytes | None) -> tuple[HttpResponseParser, _Response]:
-        """Send a request. If `body` is None, send only the headers, and leave the body to `say`."""
-        if not self._is_ready:  # a late response would be taken for that of this request
-            raise CannotSendRequest("the response to the last request was not read")
-        self._is_ready = False
-        framing = _OPEN_ENDED if body is None else f"Content-Length: {len(body)}"
-        head = f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{self.headers}{framing}\r\n\r\n"
-        self.socket.sendall(head.encode() + (body or b""))
-        response = _Response()
-        return HttpResponseParser(response), response
-
-    def _receive(self, parser: HttpResponseParser) -> None:
-        received = self.socket.recv(_RECEIVED_BYTES)
-        if not received:
+    def _receive_lines(self, reader: ResponseReader) -> list[bytes]:
+        if not reader.receive(self.socket):
             raise RemoteDisconnected("the server closed the connection")
-        try:
-            parser.feed_data(received)
-        except HttpParserError as error:
-            raise HTTPException(f"the response is not HTTP: {error}") from error
+        return reader.take_lines()

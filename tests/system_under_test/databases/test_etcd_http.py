@@ -1,12 +1,12 @@
 """The HTTP connection of etcd's clients, against a socket that sends given bytes."""
 
 import socket
-from http.client import CannotSendRequest, HTTPException, RemoteDisconnected
+from http.client import CannotSendRequest, HTTPException, IncompleteRead, RemoteDisconnected
 
 import pytest
 
-from splitbrain.system_under_test.databases.etcd import http_connection
-from splitbrain.system_under_test.databases.etcd.http_connection import HttpConnection
+from splitbrain.system_under_test.client import http_connection
+from splitbrain.system_under_test.databases.etcd.http_connection import GatewayConnection
 
 WHOLE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 CHUNKED = b"HTTP/1.1 503 Unavailable\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -18,7 +18,7 @@ def ends(request, monkeypatch):
     """A connection, and the server's socket."""
     monkeypatch.setattr(http_connection, "_RECEIVED_BYTES", request.param)
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        connection = HttpConnection(*listener.getsockname(), 10.0)
+        connection = GatewayConnection(*listener.getsockname(), 10.0)
         with connection.socket, listener.accept()[0] as server:
             yield connection, server
 
@@ -44,8 +44,8 @@ def test_a_late_response_does_not_answer_the_next_request(ends):
     ("response", "error"),
     [
         (b"", RemoteDisconnected),
-        (WHOLE[:-1], RemoteDisconnected),
-        (WITH_TRAILER[:-2], RemoteDisconnected),
+        (WHOLE[:-1], IncompleteRead),
+        (WITH_TRAILER[:-2], IncompleteRead),
         (b"-ERR unknown command\r\n", HTTPException),
     ],
 )
@@ -74,6 +74,7 @@ def test_a_conversation_returns_what_has_arrived_and_outlasts_silence(ends):
     sent = b""
     while not sent.endswith(b"\r\n\r\n2\r\n{}\r\n"):
         sent += server.recv(1000)
+    assert b"Content-Length" not in sent
     assert next(batches) is None
     connection.socket.settimeout(10)
     server.sendall(CHUNKED + b"3\r\na\nb\r\n")
