@@ -31,12 +31,13 @@ from splitbrain.checkers.data_types.topic_filters import matches as matches_topi
 from splitbrain.checkers.every_run.stats import percentiles
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import anomaly, final_phase, has_settled, limit_per_name
-from splitbrain.checkers.shared.phrases import counted, shown
+from splitbrain.checkers.shared.phrases import shown
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, Verdict, invalid, unknown, valid
+from splitbrain.util.plurals import count_text
 
 DELIVER = "deliver"
 LISTENING = "listening"
@@ -290,7 +291,7 @@ class Received:
                 text = (
                     f"session {session} received {shown(last.arrival.value)} of "
                     f"{last.arrival.topic!r} {len(repeats) + 1} times, by "
-                    f"{counted(len(last.explained_by), 'subscription')}"
+                    f"{count_text(len(last.explained_by), 'subscription')}"
                 )
                 yield anomaly(
                     "duplicate-delivery", text, [last.published, last.explained_by[-1].subscribe]
@@ -382,7 +383,7 @@ def _reasons(record: Record, missing: int, *, is_empty: bool) -> Iterator[str]:
     subscriptions = (item for in_session in record.subscriptions.values() for item in in_session)
     malformed = [item for item in subscriptions if not item.has_valid_filter]
     if malformed:
-        many = counted(len(malformed), "subscription")
+        many = count_text(len(malformed), "subscription")
         yield f"{many} with an invalid filter, such as {shown(malformed[0].filter)}"
     if is_empty:
         yield "no message was delivered"

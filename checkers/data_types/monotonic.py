@@ -31,7 +31,7 @@ from splitbrain.checkers.shared.findings import (
 )
 from splitbrain.checkers.shared.numbering import compact_integers, number_values
 from splitbrain.checkers.shared.numbers import parse_number, rank_numbers
-from splitbrain.checkers.shared.phrases import Phrases, counted, listed, shown
+from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.positions import KeyWindows, compute_positions
 from splitbrain.checkers.transactions.cycles import ONWARD, WW, GraphBuilder
 from splitbrain.core.columns import (
@@ -46,6 +46,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 GENERATE = "generate"
 """The operation whose results must never repeat."""
@@ -72,7 +73,7 @@ class Monotonic(HistoryChecker):
         reasons = list[str]()
         if sightings.malformed:
             first = history[sightings.malformed[0]]
-            how_many = counted(len(sightings.malformed), "operation")
+            how_many = count_text(len(sightings.malformed), "operation")
             example = f"{Phrases().name(first)} returned {shown(first.result)}"
             reasons.append(f"{how_many} returned something other than numbers: {example}")
         if not len(sightings.row):

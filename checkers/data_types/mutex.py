@@ -33,7 +33,7 @@ from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import Description, Violations, build_verdict
 from splitbrain.checkers.shared.numbering import compact_integers
 from splitbrain.checkers.shared.numbers import parse_number, rank_numbers
-from splitbrain.checkers.shared.phrases import Phrases, counted, listed, shown
+from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.positions import Clients, compute_positions, running_maximum
 from splitbrain.core.columns import Booleans, Integers, order_by
 from splitbrain.core.errors import UsageError
@@ -42,6 +42,7 @@ from splitbrain.core.history import FAIL_CODE, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 SEMAPHORE = "a semaphore may have several holders: set their number with --parameter permits=N"
 UNDECLARED_LEASE = (
@@ -121,7 +122,7 @@ class Mutex(HistoryChecker):
             findings.append(Violations("nonmonotonic-token", decreased, holds.describe_decrease))
             if tokens.non_numeric_count:
                 notes.append(
-                    f"{counted(tokens.non_numeric_count, 'token')} not compared: not a number"
+                    f"{count_text(tokens.non_numeric_count, 'token')} not compared: not a number"
                 )
 
             # Evidence without phases comes from a history file, not from a run. A file does not

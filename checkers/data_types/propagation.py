@@ -13,13 +13,14 @@ import numpy as np
 
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, unsettled_reason
-from splitbrain.checkers.shared.phrases import Phrases, counted
+from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation
 from splitbrain.core.percentiles import compute_percentile
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 _QUANTILES = {"median": 50, "p95": 95, "max": 100}
 
@@ -70,7 +71,7 @@ class Propagation(HistoryChecker):
                     f"{Phrases().name(final_reads[node])} misses {element} at the end, although "
                     f"{Phrases().name(shown_by)} had "
                     f"{'returned it' if shown_by.f == 'read' else 'succeeded'}; "
-                    f"{node} lacks {len(missing):,} of {counted(len(first_shown), 'element')}"
+                    f"{node} lacks {len(missing):,} of {count_text(len(first_shown), 'element')}"
                 )
                 findings.add("lost-element", text, operations=(shown_by, final_reads[node]))
                 lost |= missing

@@ -26,7 +26,7 @@ from splitbrain.checkers.shared.findings import (
     has_settled,
 )
 from splitbrain.checkers.shared.numbering import number_values
-from splitbrain.checkers.shared.phrases import Phrases, counted, shown
+from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.checkers.shared.positions import Clients, KeyWindows
 from splitbrain.checkers.shared.shapes import SCALAR, SCALARS, WRITE, Shape
 from splitbrain.core.columns import (
@@ -41,6 +41,7 @@ from splitbrain.core.history import INFO_CODE, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict
+from splitbrain.util.plurals import count_text
 
 OWN = "own"
 SHARED = "shared"
@@ -266,7 +267,7 @@ class Stream(HistoryChecker):
         reasons = list[str]()
         if len(messages.malformed):
             first = history[int(messages.malformed[0])]
-            many = counted(len(messages.malformed), "fetch operation")
+            many = count_text(len(messages.malformed), "fetch operation")
             reasons.append(f"{many} returned no list of messages: {Phrases().describe(first)}")
         if not len(messages.fetches) and not reasons:
             return build_vacuous_verdict(evidence, "nothing was fetched")

@@ -12,11 +12,12 @@ from splitbrain.checkers.shared.findings import (
     build_verdict,
 )
 from splitbrain.checkers.shared.numbering import number_values
-from splitbrain.checkers.shared.phrases import Phrases, counted, shown
+from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.columns import build_blank_coded_column
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Verdict
+from splitbrain.util.plurals import count_text
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,8 @@ class UniqueIds(HistoryChecker):
             first, second = map(Phrases().name, pair)
             return f"{first} and {second} both returned {shown(pair[0].result)}", pair
 
-        notes = [f"{counted(nulls, 'operation')} returned null instead of an id"] if nulls else []
+        notes = (
+            [f"{count_text(nulls, 'operation')} returned null instead of an id"] if nulls else []
+        )
         findings = [Violations("duplicate-id", repeated, describe)]
         return build_verdict(findings, {"generated": len(rows)}, notes=notes)

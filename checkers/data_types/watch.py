@@ -27,11 +27,12 @@ import msgspec
 
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
 from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, has_settled
-from splitbrain.checkers.shared.phrases import counted, shown
+from splitbrain.checkers.shared.phrases import shown
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Verdict
+from splitbrain.util.plurals import count_text
 
 Change = tuple[int, int | None]
 """An item and its new value, None for a deletion."""
@@ -258,7 +259,7 @@ class _Store:
         is_deletion = len(revisions) == 1 and all(value is None for _, value in lost)
         if is_deletion and first in self._compacted:
             return "lost-deletion", f"skipped a deletion at revision {first}, that of a compaction"
-        return "lost-event", f"skipped {counted(len(lost), 'change')} from revision {first} on"
+        return "lost-event", f"skipped {count_text(len(lost), 'change')} from revision {first} on"
 
     def _find_mismatch(
         self, response: Response, revision: int, delivered: Sequence[Change]

@@ -7,11 +7,11 @@ from itertools import pairwise
 from statistics import median
 
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Verdict, figures, unknown
+from splitbrain.util.plurals import count_text
 
 _LATE_MS = 20
 """A message that is delayed by more than this, beyond its drawn latency, causes a warning."""
@@ -60,7 +60,7 @@ def _warn_of_late_messages(evidence: Evidence) -> Iterator[str]:
     if late := [ms for ms in delays_ms if isinstance(ms, int) and ms > _LATE_MS]:
         yield (
             "latencies may be too high: a busy machine or a fault added up to "
-            f"{max(late)} ms to {counted(len(late), 'message')}"
+            f"{max(late)} ms to {count_text(len(late), 'message')}"
         )
 
 

@@ -23,7 +23,6 @@ from splitbrain.checkers.every_run.degradation import find_degradation
 from splitbrain.checkers.every_run.failing_operations import find_failing_operations
 from splitbrain.checkers.every_run.overlaps import Overlaps, count_overlaps
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -41,6 +40,7 @@ from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
 from splitbrain.service.model import NEVER, OUTCOME_CODES, select_client_bugs
 from splitbrain.service.operation_errors import describe_top_error
+from splitbrain.util.plurals import count_text
 
 _QUANTILES = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
 OUTAGE_S = 1.0
@@ -300,7 +300,7 @@ def _slice_rows(history: History, span: Span | None) -> slice:
 
 
 def _record_too_few(where: str, count: int, floor: int) -> AppliedRule:
-    operations = counted(count, "operation")
+    operations = count_text(count, "operation")
     text = f"{operations} succeeded {where}, but {floor} {'is' if floor == 1 else 'are'} required"
     return Rule.TOO_LITTLE_LOAD.record(text)
 

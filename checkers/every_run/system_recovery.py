@@ -32,7 +32,7 @@ from splitbrain.checkers.every_run.outages import NO_RECOVERY
 from splitbrain.checkers.every_run.refusals import count_prompt_refusals
 from splitbrain.checkers.every_run.total_loss import find_total_losses
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, final_phase
-from splitbrain.checkers.shared.phrases import counted, listed
+from splitbrain.checkers.shared.phrases import listed
 from splitbrain.core.columns import Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
@@ -46,6 +46,7 @@ from splitbrain.service.node_events import (
     NodeEvents,
     explain_failed_disks,
 )
+from splitbrain.util.plurals import count_text
 
 DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"
 
@@ -240,7 +241,7 @@ def _build_anomaly(
         subject = "operation was" if len(attempts.early_failures) == 1 else "operations were"
         text += f", though {len(attempts.early_failures)} {subject} tried"
     if len(attempts.late_failures):
-        text += f"; {counted(len(attempts.late_failures), 'later operation')} failed"
+        text += f"; {count_text(len(attempts.late_failures), 'later operation')} failed"
     if no_leader := _prove_no_leader(service):
         text = f"{no_leader.explanation}, and {text}"
     elif attempts.recovery_s is not None:

@@ -41,7 +41,7 @@ from splitbrain.checkers.shared.findings import (
     has_settled,
 )
 from splitbrain.checkers.shared.numbering import number_column, number_values
-from splitbrain.checkers.shared.phrases import Phrases, counted, listed
+from splitbrain.checkers.shared.phrases import Phrases, listed
 from splitbrain.checkers.shared.weaknesses import find_weakness, warn_of_weakness
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.evidence import Evidence, Need
@@ -52,6 +52,7 @@ from splitbrain.core.history import INFO_CODE, OPEN, History
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Verdict, figures
+from splitbrain.util.plurals import count_text
 
 _FUNCTIONS = frozenset({"read", "write", "cas", "delete"})
 _NULL = 0
@@ -90,7 +91,7 @@ class Eventual(DataclassChecker):
         reasons = [*final_state.unchecked]
         if unproved := int((final_state.find_wrong_keys() & ~lost & ~diverged).sum()):
             reasons.append(
-                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
+                f"the last reads of {count_text(unproved, 'key')} differ between nodes or miss "
                 "writes, but the system may not have had the time to converge"
             )
 

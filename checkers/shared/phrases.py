@@ -103,11 +103,6 @@ def format_duration(length_ns: int) -> str:
     return f"{length_ns / 1e9:.2f} s"
 
 
-def counted(count: int, noun: str) -> str:
-    """Return "1 read" or "2 reads"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
 def listed(items: list[str], last: str = "and") -> str:
     """Return "a, b and c"."""
     return f" {last} ".join([", ".join(items[:-1]), items[-1]] if len(items) > 1 else items)

@@ -1,9 +1,9 @@
 """Weaknesses that a system declares in its facts. A report names each one that excused a key."""
 
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Verdict
+from splitbrain.util.plurals import count_text
 
 
 def find_weakness(evidence: Evidence, *facts: str) -> str | None:
@@ -16,7 +16,7 @@ def warn_of_weakness(verdict: Verdict, fact: str | None, key_count: int) -> Verd
     if fact is None or not key_count:
         return verdict
     text = (
-        f"the final reads of {counted(key_count, 'key')} miss acknowledged writes or differ "
+        f"the final reads of {count_text(key_count, 'key')} miss acknowledged writes or differ "
         f'between nodes, which the system allows with its fact "{fact}"'
     )
     return Rule.DECLARED_WEAKNESS.apply(verdict, text)

@@ -2,6 +2,8 @@
 
 import json
 
+from splitbrain.util.plurals import count_text
+
 # The names that common logging libraries give to each kind of field.
 _MESSAGES = ("msg", "message", "@message", "event")
 _LEVELS = ("level", "lvl", "severity", "@level", "s")
@@ -34,7 +36,7 @@ def readable(line: str, limit: int | None = None) -> str:
             text += field
         else:
             left_out += 1
-    return f"{text}  (+{left_out} field{'s' * (left_out > 1)})" if left_out else text
+    return f"{text}  (+{count_text(left_out, 'field')})" if left_out else text
 
 
 def _value(value: object) -> str:

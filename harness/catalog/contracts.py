@@ -15,6 +15,7 @@ from splitbrain.core.system import System
 from splitbrain.plugins.calls import as_plugin_error
 from splitbrain.plugins.role_systems import own_system
 from splitbrain.plugins.tracebacks import located_error
+from splitbrain.util.plurals import count_text
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,7 +90,7 @@ def _require_call(method: object, name: str, count: int) -> None:
     try:
         read_signature(method).bind(*range(count))
     except TypeError as error:
-        arguments_text = f"{count} argument{'' if count == 1 else 's'}"
+        arguments_text = count_text(count, "argument")
         raise ContractError(
             f"{name} must take {arguments_text} in addition to self ({error})"
         ) from error

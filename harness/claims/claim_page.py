@@ -21,11 +21,11 @@ from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.clues import clues_of, evidence_sections
 from splitbrain.report.explanation.what_happened import step_lines, what_happened
 from splitbrain.report.exports.ci_files import as_code
-from splitbrain.report.headline import count_text
 from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
 from splitbrain.store.page_command import correct_page_command
 from splitbrain.store.run_directory import RunDirectory
+from splitbrain.util.plurals import count_text
 from splitbrain.verdicts.check import show_path
 from splitbrain.version import __version__
 

@@ -35,6 +35,7 @@ from splitbrain.formats.pairing import OPERATIONS_WITHOUT_RESULT
 from splitbrain.formats.time_order import looks_like_concatenated_logs
 from splitbrain.formats.transactions import MICRO_KEYWORDS, TRANSACTION, TRANSFER, is_transaction
 from splitbrain.store.parquet import write_parquet
+from splitbrain.util.plurals import count_text
 
 _KEYS_SHOWN = 10
 
@@ -118,7 +119,7 @@ def _describe_dropped_values(history: History) -> Iterator[str]:
     dropped = int((loses_result | loses_argument).sum())
     if dropped:
         yield (
-            f"{dropped} operation{'' if dropped == 1 else 's'} with a value that the format cannot "
+            f"{count_text(dropped, 'operation')} with a value that the format cannot "
             "express: .parquet keeps it"
         )
 
@@ -204,7 +205,7 @@ def edn_notes(history: History, facts: Mapping[str, Value]) -> Iterator[str]:
     not_applied = int((~history.applied & (history.outcome == OK_CODE)).sum())
     if not_applied:
         yield (
-            f"{not_applied} refused operation{'' if not_applied == 1 else 's'} written as :fail, "
+            f"{count_text(not_applied, 'refused operation')} written as :fail, "
             "from which other tools learn nothing about the value"
         )
     if _uses_key_tuples(history):

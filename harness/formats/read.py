@@ -46,6 +46,7 @@ from splitbrain.formats.time_order import (
 )
 from splitbrain.formats.transactions import ONLY_COMPLETIONS_FACT, TRANSACTION, with_invocations
 from splitbrain.formats.vectorized_pairing import pair_quickly
+from splitbrain.util.plurals import count_text
 
 FORMATS: Mapping[str, str] = {item.name: item.description for item in KNOWN}
 """The supported formats, with a description of each."""
@@ -324,14 +325,14 @@ def _describe_assumptions(
             _OBSERVED: "counted as an observation that the value was another",
             _DROPPED: "ignored",
         }[failed_cas]
-        yield f"{_count(paired.failed_cas_count, 'failed compare-and-set')}: {meaning}"
+        yield f"{count_text(paired.failed_cas_count, 'failed compare-and-set')}: {meaning}"
     if paired.extracted_key_count:
-        keys = _count(paired.extracted_key_count, "key")
+        keys = count_text(paired.extracted_key_count, "key")
         yield f"values are [key value], as of independent keys: {keys}"
     if paired.changed_value_count:
         yield Assumption(
             Topic.WRITTEN_VALUE,
-            f"{_count(paired.changed_value_count, 'operation')} completed with another value "
+            f"{count_text(paired.changed_value_count, 'operation')} completed with another value "
             "than invoked with: the invoked value is used",
         )
     if paired.aliases:
@@ -340,12 +341,12 @@ def _describe_assumptions(
         kind = " on registers" if is_register and FINAL_READS.isdisjoint(paired.aliases) else ""
         yield f"{names} read as the equivalent operations{kind}"
     if paired.unfinished_count:
-        operations = _count(paired.unfinished_count, "operation")
+        operations = count_text(paired.unfinished_count, "operation")
         yield f"{operations} without a completion: outcome unknown"
     if paired.renumbered_count:
         yield (
             f"a process that continued after an unknown outcome got a new number: "
-            f"{_count(paired.renumbered_count, 'time')}"
+            f"{count_text(paired.renumbered_count, 'time')}"
         )
 
 
@@ -361,11 +362,7 @@ def _describe_events(paired: Paired, reader_state: ReaderState) -> Iterator[str]
         yield f"processes got numbers: {', '.join(shown)}"
     # Here "notes" are events of type info that belong to no operation.
     if paired.note_count or reader_state.has_notes:
-        events = _count(paired.nemesis_event_count + paired.note_count, "event")
+        events = count_text(paired.nemesis_event_count + paired.note_count, "event")
         yield f"{events} ignored: of the nemesis, or of type info and part of no operation"
     elif paired.nemesis_event_count:
-        yield f"{_count(paired.nemesis_event_count, 'event')} of the nemesis ignored"
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}{'' if number == 1 else 's'}"
+        yield f"{count_text(paired.nemesis_event_count, 'event')} of the nemesis ignored"

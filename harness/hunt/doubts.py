@@ -19,7 +19,7 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.hunt.trial import TrialResult
-from splitbrain.report.headline import count_text
+from splitbrain.util.plurals import count_text
 from splitbrain.verdicts.undecided import UndecidedOutage
 
 OUTAGES_SHOWN = 3

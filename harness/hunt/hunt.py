@@ -68,7 +68,6 @@ from splitbrain.hunt.trial import TrialResult, try_plan
 from splitbrain.hunt.write_up import delete_plans_of_merged_findings, remember_finding, write_up
 from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.report.durations import clock_text
-from splitbrain.report.headline import count_text
 from splitbrain.report.situations import observed_text
 from splitbrain.runs import deadline
 from splitbrain.runs.hosts.attached_service import UnfitService
@@ -82,6 +81,7 @@ from splitbrain.store.summary_file import (
     Rechecked,
     lcov_of,
 )
+from splitbrain.util.plurals import count_text
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.verdicts.check import show_path
 

@@ -34,8 +34,8 @@ from splitbrain.planner.fault_kinds import ALL, CRASH, ONLY_NODE, POWER_CUT
 from splitbrain.planner.image_queue import ImageQueue, Suspicions
 from splitbrain.planner.planner import Planner
 from splitbrain.planner.situations import Situation, State
-from splitbrain.report.headline import count_text
 from splitbrain.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey, survey_files
+from splitbrain.util.plurals import count_text
 
 LEAST_LEFT_S = 15.0
 """With less time left, a new recording would end too late for any image."""

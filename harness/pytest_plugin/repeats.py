@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from splitbrain.util.plurals import count_text
+
 if TYPE_CHECKING:
     from splitbrain.report.suite import SuiteTest
 
@@ -102,7 +104,7 @@ def _describe_failures(failures: Sequence[Sequence[bool]], failed_seed: int) -> 
     if not failures:
         return ""
     failed = sum(map(any, failures))
-    text = f"{failed} of {len(failures)} seed{'s' * (len(failures) > 1)} failed"
+    text = f"{failed} of {count_text(len(failures), 'seed')} failed"
     if (repetitions := sum(map(len, failures))) > len(failures):
         count = f"{sum(map(sum, failures))} of {repetitions} repetitions"
         return f"{text} ({count}): the test passes its own seed"

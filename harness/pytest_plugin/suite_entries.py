@@ -22,7 +22,7 @@ from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.sentence import sentence
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import chosen_settings, count_text, names_text
+from splitbrain.report.headline import chosen_settings, names_text
 from splitbrain.report.objectives import read_objective_results, select_worst_results
 from splitbrain.report.run_overview import why
 from splitbrain.report.subject import subject_of
@@ -30,6 +30,7 @@ from splitbrain.report.suite import NO_HISTORY, SuiteEntry, drop_routine_checker
 from splitbrain.report.summary_text import counts_text, warning_lines
 from splitbrain.report.warnings import all_warnings
 from splitbrain.store.summary_file import HuntSummary
+from splitbrain.util.plurals import count_text
 from splitbrain.verdicts.check import show_path
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from splitbrain.coverage.code_summary import CodeSummary, ListedFunction
+from splitbrain.util.plurals import count_text
 
 _NAMES_IN_LINE = 3
 
@@ -49,4 +50,4 @@ def code_tables(code: CodeSummary) -> Mapping[str, Sequence[Sequence[str]]]:
 def _row(function: ListedFunction) -> Sequence[str]:
     if not function.lines:
         return [function.name]
-    return [function.name, function.where, f"{function.lines:,} line{'s' * (function.lines > 1)}"]
+    return [function.name, function.where, count_text(function.lines, "line")]

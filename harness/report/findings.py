@@ -13,11 +13,11 @@ from splitbrain.report.code_coverage import code_text
 from splitbrain.report.commands import command_line, command_to_repeat, short_path
 from splitbrain.report.explanation.clues import Section, evidence_sections
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.known_findings import describe_cause, describe_nature
 from splitbrain.report.situations import situations_text
 from splitbrain.report.summary_text import pace_text
 from splitbrain.store.summary_file import NO_SHRINK, HuntedFailure, HuntSummary
+from splitbrain.util.plurals import count_text
 
 LINE_LIMIT = 1000
 """Explanations quote what systems return, which can be of any length."""

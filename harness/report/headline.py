@@ -25,6 +25,7 @@ from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.implied_settings import IMPLIED_SETTINGS
 from splitbrain.report.known_findings import describe_cause, describe_nature
 from splitbrain.report.operation_text import counts_text
+from splitbrain.util.plurals import count_text
 
 REASON_LIMIT = 400
 FAILURE_LIMIT = 4000
@@ -237,11 +238,6 @@ def role_texts(result: RunResult, glyphs: Glyphs) -> Sequence[str]:
 def is_simulated(result: RunResult) -> bool:
     """Return whether a run was simulated, without importing the cluster that it names."""
     return result.trace_hash is not None and not Facts(result.evidence.facts).is_emulated
-
-
-def count_text(number: int, noun: str) -> str:
-    """Return a number with its noun, in the plural unless it is 1."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def plan_parts(result: RunResult, glyphs: Glyphs) -> Sequence[str]:

@@ -9,6 +9,7 @@ from splitbrain.core.history import OK_CODE, OUTCOMES, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.transaction_text import KEY_LIMIT, LEAST_VALUE, transaction_text
+from splitbrain.util.plurals import count_text
 
 NAME_LIMIT = 20
 
@@ -85,7 +86,7 @@ def counts_text(history: History, glyphs: Glyphs) -> str:
         for code, (outcome, count) in enumerate(zip(OUTCOMES, counts, strict=True))
         if count
     ]
-    total = f"{len(history):,} operation{'' if len(history) == 1 else 's'}"
+    total = count_text(len(history), "operation")
     return f"{total}: {', '.join(parts)}" if parts else total
 
 

@@ -18,7 +18,6 @@ from splitbrain.report.code_coverage import code_text
 from splitbrain.report.commands import command_line, short_path
 from splitbrain.report.durations import clock_text
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
 from splitbrain.report.safe_text import shorten
 from splitbrain.report.summary_text import counts_text, seeds_line, seeds_text, warning_lines
 from splitbrain.report.warnings import BRIEF_CELLS
@@ -29,6 +28,7 @@ from splitbrain.store.summary_file import (
     Summary,
     page_of,
 )
+from splitbrain.util.plurals import count_text
 
 SHORT_ENDING = 30
 """The longest reason for the end of a hunt, in characters, that is listed among the hunt's figures.

@@ -11,8 +11,8 @@ from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.sentence import sentence
 from splitbrain.report.fault_text import count_shortfalls
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
 from splitbrain.report.next_steps import changes_to_try
+from splitbrain.util.plurals import count_text
 
 _FIRST_REASON_LIMIT = 200
 

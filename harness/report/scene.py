@@ -15,9 +15,9 @@ from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.clues import clues_of
 from splitbrain.report.explanation.proof_steps import just_before
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
 from splitbrain.report.operation_times import event_times, touches, window_ns
 from splitbrain.store.run_directory import OWN_MACHINE
+from splitbrain.util.plurals import count_text
 
 OPERATIONS_SHOWN = 12
 EXPLANATION_LIMIT = 1200

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from splitbrain.coverage.summary import Covered, Group, Tested
-from splitbrain.report.headline import count_text
+from splitbrain.util.plurals import count_text
 
 TEXT_LIMIT = 400
 

@@ -14,8 +14,8 @@ from splitbrain.core.facets import KEPT_DOWN
 from splitbrain.core.objectives import ObjectiveResult
 from splitbrain.core.verdict import Status
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
 from splitbrain.report.objectives import select_worst_results
+from splitbrain.util.plurals import count_text
 
 OUTCOMES = ("failed", "interrupted", "passed", "xfailed", "skipped")
 NO_HISTORY = "no history"

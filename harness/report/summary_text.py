@@ -10,9 +10,9 @@ from splitbrain.core.verdict import Status
 from splitbrain.coverage.coverage import HUNDRED
 from splitbrain.coverage.summary import CoverageSummary, GoalReached
 from splitbrain.report.durations import clock_text
-from splitbrain.report.headline import count_text
 from splitbrain.report.safe_text import shorten
 from splitbrain.store.summary_file import RARE_ERROR, HuntSummary, WarningGroup
+from splitbrain.util.plurals import count_text
 
 LINE_LIMIT = 4000
 SEEDS_SHOWN = 5

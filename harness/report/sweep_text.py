@@ -7,9 +7,9 @@ from pathlib import Path
 from splitbrain.core.verdict import Status
 from splitbrain.report.commands import command_line, short_path
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.suite import SuiteEntry
 from splitbrain.store.sweep_file import SWEEP_FILE, Finding, Outcome, Point, Sweep
+from splitbrain.util.plurals import count_text
 
 _VERBS = {
     Outcome.SURVIVED: ("survives", "survive"),

@@ -22,7 +22,6 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import NamedTuple
 
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.effects import LASTING_EFFECTS
 from splitbrain.core.findings import Tally, is_decisive
 from splitbrain.core.places import describe_place
@@ -38,6 +37,7 @@ from splitbrain.shrinking.excerpts import (
     without_faults,
 )
 from splitbrain.shrinking.place_search import fewer_places, outdoes, rival_places
+from splitbrain.util.plurals import count_text
 
 EXPERIMENT_RUNS = 4
 """The number of runs with the faults, and again without them. By chance alone, 4 failures in 4 runs
@@ -444,7 +444,7 @@ class FaultSearch:
         kinds = [life.kind for life in self.excerpts.lives.values() if life.id in candidate.faults]
         if candidate.only_kills:
             kinds = [KILLS.get(kind, kind) for kind in kinds]
-        text = counted(len(kinds), "fault")
+        text = count_text(len(kinds), "fault")
         pauses = self._has_places_to_narrow(candidate)
         if 0 < len(kinds) <= FAULTS_NAMED:
             text += f" ({', '.join(kinds)})"

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.controller.control import Control
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.run import Monitor, Plan, RunResult
@@ -21,6 +20,7 @@ from splitbrain.runs.batch import PendingRun, start_batch
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
+from splitbrain.util.plurals import count_text
 
 
 def target_of(result: RunResult, checker: str | None, anomaly: str | None = None) -> Failure:
@@ -75,11 +75,11 @@ class Oracle(ABC):
         if result.interrupted:
             raise KeyboardInterrupt
         sizes = {"fault": result.schedule or (), "operation": result.evidence.history or ()}
-        size = ", ".join(counted(len(items), noun) for noun, items in sizes.items())
+        size = ", ".join(count_text(len(items), noun) for noun, items in sizes.items())
         outcome = self.target.anomaly if self._has_anomaly(result) else f"no {self.target.anomaly}"
         if result.failure is not None:
             outcome = "the run failed"
-        self.say(f"candidate {self.runs}: {size}, {counted(plan.node_count, 'node')}: {outcome}")
+        self.say(f"candidate {self.runs}: {size}, {count_text(plan.node_count, 'node')}: {outcome}")
         return result
 
     def _has_anomaly(self, result: RunResult) -> bool:

@@ -16,7 +16,6 @@ from typing import Any
 from msgspec import structs
 
 from splitbrain import catalog
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.cluster.vagrant.kind import PREFIX as VAGRANT
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import DRAWINGS, Plan
@@ -24,6 +23,7 @@ from splitbrain.core.value import Value
 from splitbrain.shrinking.python_source import INDENT, WIDTH, Expression, SourceWriter, literal
 from splitbrain.shrinking.recheck import required_runs
 from splitbrain.util.passwords import named_items, password_spans
+from splitbrain.util.plurals import count_text
 
 
 def function_name(symptom: Symptom) -> str:
@@ -72,7 +72,7 @@ def _write_header(writer: SourceWriter, paths: _Paths, passwords: _Passwords) ->
 
 
 def _docstring(plan: Plan, symptom: Symptom, needs: Needs) -> str:
-    runs = counted(required_runs(plan, needs.with_faults), "run")
+    runs = count_text(required_runs(plan, needs.with_faults), "run")
     paragraphs = (
         f"Regression test for {symptom.anomaly}, found by the checker {symptom.checker}.",
         (

@@ -12,7 +12,6 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
@@ -31,6 +30,7 @@ from splitbrain.store.needs_file import origin_of, write_needs
 from splitbrain.store.other_runs_file import add_other_runs, read_other_runs
 from splitbrain.store.run_copy import RunCopy
 from splitbrain.store.run_directory import require_store
+from splitbrain.util.plurals import count_text
 from splitbrain.verdicts.check import show_path
 
 
@@ -177,7 +177,7 @@ def _explain_no_failure(stored: RunResult, search: FaultSearch) -> UsageError:
         return UsageError(message, advice="use `splitbrain shrink` with a higher --time-limit")
     if not tally_of(ended).runs:
         return UsageError(f"{stored.path} was not shrunk: {ended[-1].why_not_counted}")
-    runs = counted(tally_of(ended).runs, "run")
+    runs = count_text(tally_of(ended).runs, "run")
     message = f"{stored.path} does not fail again with {anomaly} in {runs}"
     return UsageError(
         message, advice="it may be rare: retry with a higher --time-limit, or a different run"

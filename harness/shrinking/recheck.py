@@ -18,7 +18,6 @@ from itertools import count
 from pathlib import Path
 
 from splitbrain import catalog
-from splitbrain.checkers.shared.phrases import counted
 from splitbrain.core.findings import Symptom, Tally, Trigger
 from splitbrain.core.run import Plan
 from splitbrain.parallel.clusters.pool import Pool
@@ -27,6 +26,7 @@ from splitbrain.runs.hosts.attached_service import UnfitService
 from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
 from splitbrain.shrinking.attempts import Attempts, attempting
 from splitbrain.shrinking.excerpts import TAIL_S
+from splitbrain.util.plurals import count_text
 from splitbrain.util.watched import Watched
 
 MISS_CHANCE = 0.02
@@ -98,8 +98,10 @@ class Recheck(Watched):
         if self.presence is Presence.STILL_THERE:
             return f"still there: {self.shown}"
         if self.presence is Presence.GONE:
-            return f"gone: not seen in {counted(self.tally.runs, 'run')}"
-        return f"undecided after {self.tally.runs} of {counted(self.required, 'run')}: {self.why}"
+            return f"gone: not seen in {count_text(self.tally.runs, 'run')}"
+        return (
+            f"undecided after {self.tally.runs} of {count_text(self.required, 'run')}: {self.why}"
+        )
 
 
 def required_runs(plan: Plan, measured: Tally | None) -> int:
@@ -240,5 +242,5 @@ def _why_undecided(ended: Sequence[Attempt], attempts: Attempts) -> str:
         parts.append("interrupted" if attempts.interrupted else "time is up")
     reasons = Counter(attempt.why_not_counted for attempt in ended if attempt.why_not_counted)
     for reason, _ in reasons.most_common(1):
-        parts.append(f"{counted(reasons.total(), 'run')} did not count: {reason}")
+        parts.append(f"{count_text(reasons.total(), 'run')} did not count: {reason}")
     return "; ".join(parts)

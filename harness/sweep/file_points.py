@@ -28,12 +28,12 @@ from splitbrain.core.journal import Complete, Record
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.run import Plan
 from splitbrain.core.script import read_history_resets
-from splitbrain.report.headline import count_text
 from splitbrain.store.run_directory import RunDirectory, load_run
 from splitbrain.store.sweep_file import Point
 from splitbrain.sweep.crash_images import Crash, CrashImages, Image
 from splitbrain.sweep.crash_moments import Moment, list_moments
 from splitbrain.sweep.early_replies import EarlyReplies
+from splitbrain.util.plurals import count_text
 
 KIND = "files"
 END = "end"

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
 from splitbrain.findings.accepted import matches_trial
-from splitbrain.report.headline import count_text
 from splitbrain.store.sweep_file import Trial
 from splitbrain.sweep.kind import PointKind, Survey
 from splitbrain.sweep.kinds import KINDS
+from splitbrain.util.plurals import count_text
 
 ALL = "all"
 

@@ -36,7 +36,6 @@ from splitbrain.report.findings import (
     recheck_lines,
 )
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.html import asset, html
 from splitbrain.report.output import write_text
 from splitbrain.report.page import PAGE
@@ -62,6 +61,7 @@ from splitbrain.store.summary_file import (
     page_of,
     read_summary,
 )
+from splitbrain.util.plurals import count_text
 from splitbrain.verdicts.check import show_path
 
 NAME_LIMIT = 200

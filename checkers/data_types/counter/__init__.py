@@ -47,7 +47,7 @@ from splitbrain.checkers.shared.findings import (
     has_settled,
 )
 from splitbrain.checkers.shared.numbers import parse_number
-from splitbrain.checkers.shared.phrases import Phrases, counted
+from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.checkers.shared.shapes import NUMBER, Shape
 from splitbrain.core.columns import Booleans, IntegerColumn, Integers, order_by
 from splitbrain.core.evidence import Evidence
@@ -56,6 +56,7 @@ from splitbrain.core.history import History
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict, unknown
 from splitbrain.service.record import FinalRecord
+from splitbrain.util.plurals import count_text
 
 VOLATILE_NOTE = (
     "counters that restart after a crash may have lost any number of changes: only values that no "
@@ -227,7 +228,7 @@ def _check_eventual(
         lagging_count = len(wrong) - int(unreachable.sum())
         wrong = np.flatnonzero(unreachable)
         if lagging_count:
-            what = f"{counted(lagging_count, 'last read')} missed some changes"
+            what = f"{count_text(lagging_count, 'last read')} missed some changes"
             reasons.append(f"{what}, but the system is not known to have settled")
     describe = _Descriptions(history, counters, limits, start)
     findings = [
@@ -280,7 +281,7 @@ def _explain_unchecked_counters(history: History, counters: Tally) -> Sequence[s
     first = history[int(counters.malformed_changes[0])]
     count = len(np.unique(counters.windows.key[counters.malformed_changes]))
     what = "changed by something other than a number and not checked"
-    return [f"{counted(count, 'counter')} {what}: {Phrases().name(first)}"]
+    return [f"{count_text(count, 'counter')} {what}: {Phrases().name(first)}"]
 
 
 def _find_impossible_sums(counters: Tally, is_selected: Booleans) -> Integers:
@@ -414,7 +415,7 @@ class _Descriptions:
         read = self.history[item.read]
         text = f"{Phrases().describe(read)}, although {Phrases().describe(earlier)} before"
         if len(item.between):
-            many = counted(len(item.between), "increment")
+            many = count_text(len(item.between), "increment")
             text += f", and {many} came after that and ended before this read began"
         return text, [
             earlier,

@@ -34,7 +34,7 @@ from splitbrain.checkers.data_types.final_state.steps import split_operation
 from splitbrain.checkers.shared.checker import DataclassChecker, UnsupportedHistoryError
 from splitbrain.checkers.shared.erasure import mask_erasable
 from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase
-from splitbrain.checkers.shared.phrases import counted, shown
+from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.weaknesses import find_weakness, warn_of_weakness
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.facts import Facts
@@ -44,6 +44,7 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 _DIVERGED = "diverged-replicas"
 
@@ -216,7 +217,7 @@ class FinalState(DataclassChecker):
 
         if unproved:
             findings.reasons.append(
-                f"the last reads of {counted(unproved, 'key')} differ between nodes or miss "
+                f"the last reads of {count_text(unproved, 'key')} differ between nodes or miss "
                 "changes, but the system may not have had the time to converge"
             )
         nothing_read = "no key was read at the end, after its last change"

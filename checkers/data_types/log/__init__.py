@@ -25,7 +25,7 @@ from splitbrain.checkers.data_types.log.transactions import CYCLE_NAMES, Transac
 from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import anomaly, final_phase, has_settled, limit_per_name
-from splitbrain.checkers.shared.phrases import Phrases, counted, shown
+from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -33,6 +33,7 @@ from splitbrain.core.history import OPEN, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.util.plurals import count_text
 
 SHOWN = 3
 """Limit on the anomalies of each name that are shown. All are counted."""
@@ -181,7 +182,7 @@ def _settled_from(evidence: Evidence, record: Record) -> Integers:
 def _explain_unusable_polls(record: Record) -> list[str]:
     if len(record.malformed_polls):
         first = record.history[int(record.malformed_polls[0])]
-        many = counted(len(record.malformed_polls), "poll")
+        many = count_text(len(record.malformed_polls), "poll")
         return [f"{many} returned {shown(first.result)} instead of a list of [offset, value]"]
     return [] if len(record.polled.row) else ["nothing was polled"]
 

@@ -27,7 +27,7 @@ from splitbrain.checkers.registers.linearizability.by_specification import judge
 from splitbrain.checkers.registers.models import FifoQueue
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import anomaly, final_phase
-from splitbrain.checkers.shared.phrases import Phrases, counted, listed, shown
+from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.shapes import COLLECTION, SCALAR, SCALARS, WRITE, Shape
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence
@@ -35,6 +35,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 _TOTAL = "total-queue"
 _UNORDERED = "unordered-queue"
@@ -268,7 +269,7 @@ class _Descriptions:
             by = [f"{self.phrases.name(item)}{self.phrases.at(item)}" for item in taken[:SHOWN]]
             text = (
                 f"{self._value(element)} went into {_queue(taken[0])} "
-                f"{counted(len(added), 'time')} and came out {len(taken)} times: {listed(by)}"
+                f"{count_text(len(added), 'time')} and came out {len(taken)} times: {listed(by)}"
             )
             yield anomaly("duplicate-delivery", text, [*added[:1], *taken[:SHOWN]])
 
@@ -326,7 +327,7 @@ def _queue(operation: Operation) -> str:
 
 
 def _unknown_dequeues(count: int) -> str:
-    return f"{counted(count, 'dequeue')} with an unknown outcome"
+    return f"{count_text(count, 'dequeue')} with an unknown outcome"
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,7 @@ from splitbrain.checkers.shared.findings import (
     final_phase,
     has_settled,
 )
-from splitbrain.checkers.shared.phrases import Phrases, counted, shown
+from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.checkers.shared.shapes import COLLECTION, SCALARS, WRITE, Shape
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.evidence import Evidence
@@ -45,6 +45,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.util.plurals import count_text
 
 REMOVALS_NOTE = (
     "elements of sets with removals are checked one by one: concurrent reads may still contradict "
@@ -82,7 +83,7 @@ class Set(HistoryChecker):
         reasons = list[str]()
         if len(sets.malformed):
             first = history[int(sets.malformed[0])]
-            many = counted(len(sets.malformed), "read")
+            many = count_text(len(sets.malformed), "read")
             reasons.append(
                 f"{many} returned something other than a set: {Phrases().describe(first)}"
             )
@@ -217,7 +218,7 @@ def _explain_unread_sets(history: History, evidence: Evidence) -> Sequence[str]:
     )
     if tried_keys == read_keys:
         return ()
-    unread_sets = counted(len(tried_keys - read_keys), "set")
+    unread_sets = count_text(len(tried_keys - read_keys), "set")
     return [f"{unread_sets} could not be read at the end, so elements may be lost"]
 
 

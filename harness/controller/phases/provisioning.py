@@ -22,6 +22,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Activity
 from splitbrain.core.system import needed_packages
+from splitbrain.util.plurals import count_text
 
 STEP_GRACE_S = 3.0
 """How long to wait for a slow step, such as the installation, once the run is told to stop."""
@@ -54,7 +55,7 @@ class Provisioning:
         run = self.run
         run.control.raise_if_stopped()
         count = run.plan.node_count
-        description = f"{count} {run.cluster.name} host{'' if count == 1 else 's'}"
+        description = count_text(count, f"{run.cluster.name} host")
         # A *home* is a directory with the system's programs, which changes the packages needed.
         packages = needed_packages(run.system, has_home=run.plan.home is not None)
         self._run_step(lambda: run.cluster.require_packages(packages), grace_s=STEP_GRACE_S)

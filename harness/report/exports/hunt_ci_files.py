@@ -22,11 +22,11 @@ from splitbrain.report.findings import (
     recheck_lines,
 )
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.output import write_text
 from splitbrain.report.safe_text import escape_markdown
 from splitbrain.report.summary_text import warning_lines
 from splitbrain.store.summary_file import HuntSummary
+from splitbrain.util.plurals import count_text
 
 
 def write_ci_files(

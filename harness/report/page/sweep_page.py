@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from splitbrain.report.durations import NS_PER_S, duration_text
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.html import asset, html
 from splitbrain.report.page.sweep_diagram import (
     TEXT_LIMIT,
@@ -18,6 +17,7 @@ from splitbrain.report.page.sweep_diagram import (
     write_lane_styles,
 )
 from splitbrain.store.sweep_file import Finding, Sweep
+from splitbrain.util.plurals import count_text
 
 
 def render_sweep_page(sweep: Sweep) -> str:

@@ -11,6 +11,7 @@ from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.run_overview import RunOverview
 from splitbrain.report.scene import EXPLANATION_LIMIT
 from splitbrain.report.subject import subject_of
+from splitbrain.util.plurals import count_text
 
 FACT_LIMIT = 100
 ENDED_EARLY = "no anomaly was found, but the test did not reach its end"
@@ -58,9 +59,9 @@ def build_top(result: RunResult, account: Account, *, is_running: bool) -> Top:
     facts = list(overview.list_facts(FACT_LIMIT))
     if other_reasons:
         table = {"more reasons": other_reasons, **table}
-        facts.append(headline.count_text(len(other_reasons), "more reason"))
+        facts.append(count_text(len(other_reasons), "more reason"))
     if "notes" in table:
-        facts.append(headline.count_text(len(table["notes"]), "note"))
+        facts.append(count_text(len(table["notes"]), "note"))
 
     checkers = list_checker_marks(overview.verdicts, UNICODE)
     return Top(

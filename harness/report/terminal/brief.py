@@ -9,7 +9,6 @@ from splitbrain.core.run import RunResult
 from splitbrain.report.commands import command_line, short_path
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import count_text
 from splitbrain.report.overview import hunt_overview
 from splitbrain.report.subject import subject_of
 from splitbrain.report.terminal.screen import Screen
@@ -17,6 +16,7 @@ from splitbrain.report.terminal.short_report import ShortReport
 from splitbrain.report.terminal.short_summary import ShortSummary
 from splitbrain.report.terminal.step_table import draw_last_lines, draw_last_steps
 from splitbrain.store.summary_file import HuntSummary
+from splitbrain.util.plurals import count_text
 
 ROWS = 25
 """The height of a report. With pytest's own output, a failing test then takes at most 35 rows."""

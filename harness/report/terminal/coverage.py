@@ -12,9 +12,9 @@ from rich.text import Text
 
 from splitbrain.coverage.summary import CoverageSummary
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.headline import count_text
 from splitbrain.report.summary_text import pace_text, reached_text
 from splitbrain.report.terminal.indented import Indented
+from splitbrain.util.plurals import count_text
 
 GOAL_LIMIT = 60
 WHAT_LIMIT = 80

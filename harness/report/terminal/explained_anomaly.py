@@ -18,7 +18,6 @@ from splitbrain.report.explanation.clues import FILES, Row, clue_sections
 from splitbrain.report.explanation.event import Event, EventKind
 from splitbrain.report.explanation.proof_steps import proof_steps
 from splitbrain.report.explanation.what_happened import STEPS_SHOWN, what_happened
-from splitbrain.report.headline import count_text
 from splitbrain.report.pictures.choice import picture_of
 from splitbrain.report.scene import Scene
 from splitbrain.report.terminal.anomaly_card import card_drawings
@@ -27,6 +26,7 @@ from splitbrain.report.terminal.picture import picture_lines
 from splitbrain.report.terminal.screen import Screen
 from splitbrain.report.terminal.story import STEP_STYLES
 from splitbrain.report.terminal.timeline import LEAST_AREA, draw
+from splitbrain.util.plurals import count_text
 
 # The maximum numbers of screen rows for one step of the story, and for one clue.
 STEP_ROWS = 3

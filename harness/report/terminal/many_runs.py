@@ -11,7 +11,6 @@ from splitbrain.report.applied_rules import summary_rule_lines
 from splitbrain.report.code_coverage import code_tables, code_text
 from splitbrain.report.findings import coverage_lines, design_lines, entry_of, recheck_lines
 from splitbrain.report.glyphs import glyphs_for
-from splitbrain.report.headline import count_text
 from splitbrain.report.output import buffered_output
 from splitbrain.report.overview import file_commands, hunt_overview
 from splitbrain.report.summary_text import (
@@ -39,6 +38,7 @@ from splitbrain.store.summary_file import (
     lcov_of,
     page_of,
 )
+from splitbrain.util.plurals import count_text
 
 TEXT_LIMIT = 400
 REASONS_SHOWN = 20

@@ -19,8 +19,8 @@ from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.glyphs import Glyphs, glyphs_for
-from splitbrain.report.headline import count_text
 from splitbrain.report.output import buffered_output
+from splitbrain.util.plurals import count_text
 
 Part = Callable[[int], Sequence[Text]]
 """A function that takes a maximum number of rows, and returns the lines of one part of a report. A

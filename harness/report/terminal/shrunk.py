@@ -13,12 +13,12 @@ from splitbrain.core.verdict import Status
 from splitbrain.report.commands import command_line, command_to_repeat, short_path
 from splitbrain.report.durations import clock_text
 from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.headline import count_text
 from splitbrain.report.next_steps import next_commands
 from splitbrain.report.subject import subject_of
 from splitbrain.report.terminal.console import show_result
 from splitbrain.report.terminal.screen import Screen, print_lines
 from splitbrain.report.terminal.short_report import FAILING_ROWS
+from splitbrain.util.plurals import count_text
 
 
 def show_shrunk(

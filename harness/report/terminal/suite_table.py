@@ -17,7 +17,6 @@ from rich.text import Text
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.glyphs import Glyphs, glyphs_for
-from splitbrain.report.headline import count_text
 from splitbrain.report.objectives import describe_objectives
 from splitbrain.report.suite import (
     SuiteEntry,
@@ -32,6 +31,7 @@ from splitbrain.report.suite import (
 )
 from splitbrain.report.terminal.checker_table import STATUS_STYLES
 from splitbrain.report.terminal.screen import Screen
+from splitbrain.util.plurals import count_text
 
 TESTS_SHOWN = 20
 """A longer suite shows at most this many tests, and only those that need attention."""
