@@ -1,8 +1,7 @@
 """The side of a process that runs the test for a sweep. `processes.py` has the other side.
 
-It is a pytest session that has collected the test and has run nothing. Each job comes as the path
-of a folder and a socket, the *line*. The process that takes the job sends its id on the line. When
-the other end hangs up, it stops as after Ctrl-C. It ends by killing its own process group, so that
+It is a pytest session that has collected the test and has run nothing, and takes jobs as a fork
+server (`parallel/forking.py`). The process of a job ends by killing its own process group, so that
 nothing that the test has started stays.
 """
 
@@ -20,6 +19,7 @@ from typing import NoReturn
 
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.parallel.clusters.preloaded import MODULES, MODULES_OF_TESTS, preload
+from splitbrain.parallel.forking import end_keeper, fork_child, fork_keepers, receive_call
 from splitbrain.sweep.witness import Job, Testimony
 from splitbrain.util.interruptions import interrupt_at_hangup
 from splitbrain.util.own_folder import OwnFolder
@@ -28,8 +28,6 @@ from splitbrain.util.signals import note_interruptions
 JOB = "job.pickle"
 TESTIMONY = "testimony.pickle"
 OUTPUT = "output.txt"
-PID_BYTES = 4
-_LONGEST_PATH = 4096
 _PRELOADED = ("splitbrain.cli.from_python", *MODULES, *MODULES_OF_TESTS)
 
 Perform = Callable[[Job, Path], Testimony]
@@ -42,27 +40,19 @@ def serve(calls: socket.socket, perform: Perform, *, forks: bool) -> NoReturn:
             print("importing the test has started threads, which a fork would lack", flush=True)
             os._exit(1)
         preload(_PRELOADED)
-        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps the forks
-
-    while True:
-        _flush()
-        path, lines, _, _ = socket.recv_fds(calls, _LONGEST_PATH, 1)
-        if not lines:
-            os._exit(0)
-        calls.sendall(b".")
-        if not forks or os.fork() == 0:
-            calls.close()
-            _take_job(Path(os.fsdecode(path)), lines[0], perform, is_fork=forks)
-        os.close(lines[0])
+    _flush()
+    with calls:
+        folder, line, _ = fork_keepers(calls) if forks else receive_call(calls)
+    if forks:
+        if (status := fork_child(line)) is not None:
+            end_keeper(line, status)
+        os.setsid()
+    _take_job(folder, line, perform, is_fork=forks)
 
 
 def _take_job(folder: Path, line: int, perform: Perform, *, is_fork: bool) -> NoReturn:
-    if is_fork:
-        os.setsid()
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     try:
         os.set_inheritable(line, False)
-        os.write(line, os.getpid().to_bytes(PID_BYTES))
         with (folder / OUTPUT).open("ab") as output:
             os.dup2(output.fileno(), 1)
             os.dup2(output.fileno(), 2)

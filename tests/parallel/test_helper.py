@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.core.errors import HarnessError
-from splitbrain.parallel.helper import caller
+from splitbrain.parallel import forking
 from splitbrain.parallel.helper.caller import call_in_child
 from splitbrain.runs.deadline import interrupting_runs_when
 
@@ -167,7 +167,7 @@ def test_an_interrupted_child_still_answers(code):
 
 
 def test_a_child_that_does_not_stop_is_killed(code, monkeypatch):
-    monkeypatch.setattr(caller, "_HEALING_S", 0)
+    monkeypatch.setattr(forking, "_HEALING_S", 0)
     with interrupting_runs_when(Path("waits").exists), pytest.raises(HarnessError, match="-9"):
         call_in_child(code.hang)
 

@@ -1,6 +1,6 @@
 """Imports what runs need, in a process that then forks one for each cluster.
 
-That is the helper of a caller in Python (`parallel/helper`), or the fork server of a pool. The
+That is a server of `parallel/forking.py`, or the one of `multiprocessing` that a pool uses. The
 latter can only be told to import a module, so importing this one sets it up.
 
 None of the user's code is imported, and no client library. Those may start threads, which must

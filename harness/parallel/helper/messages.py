@@ -1,15 +1,11 @@
 """What a caller and the processes of its call send to each other."""
 
 import signal
-import struct
 from typing import NamedTuple
 
 CALL = "call"
 ANSWER = "answer"
 """The files in the folder of a call: the pickles of its function, and of its result or error."""
-
-REPORT = struct.Struct("?i")
-"""What the keeper sends down the line: False and the child's id, or True and its exit status."""
 
 INTERRUPTS = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
 """The helper and the keepers block these signals. They end when the caller and the child have."""

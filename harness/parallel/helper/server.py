@@ -4,22 +4,20 @@ import importlib
 import io
 import os
 import pickle
-import signal
 import socket
 import sys
 import tempfile
 import time
-from contextlib import closing, suppress
-from pathlib import Path
+from collections.abc import Sequence
+from contextlib import closing
 
 from splitbrain.cluster.embedded import user_namespace
 from splitbrain.parallel.clusters.preloaded import preload
+from splitbrain.parallel.forking import end_keeper, fork_child, fork_keepers
 from splitbrain.parallel.helper import child
-from splitbrain.parallel.helper.messages import REPORT, SURROUNDINGS, Surroundings
+from splitbrain.parallel.helper.messages import SURROUNDINGS, Surroundings
 from splitbrain.util.linux import IS_LINUX
 from splitbrain.util.own_folder import OwnFolder
-
-_LONGEST_PATH = 4096
 
 
 def main() -> None:
@@ -34,23 +32,9 @@ def main() -> None:
         preload(sys.argv[1:])
     # Errors up to here are the first caller's to see. From now on, keep none of its pipes open.
     os.dup2(sys.stdout.fileno(), sys.stderr.fileno())
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for the keepers
 
     with socket.socket(fileno=os.dup(0)) as calls:
-        while True:
-            path, descriptors, _, _ = socket.recv_fds(calls, _LONGEST_PATH, 4)
-            if not path:
-                os._exit(0)
-            with suppress(ConnectionError):  # the caller sends the next call only after this
-                calls.send(b"+")
-            if os.fork() == 0:
-                break
-            for descriptor in descriptors:
-                os.close(descriptor)
-
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    folder = Path(os.fsdecode(path))
-    line, *streams = descriptors
+        folder, line, streams = fork_keepers(calls)
     _take_streams(streams)
     with closing(OwnFolder(folder)) as files:
         _take_surroundings(pickle.loads(files.read(SURROUNDINGS)))
@@ -64,7 +48,7 @@ def main() -> None:
     child.answer_call(folder, line)
 
 
-def _take_streams(streams: list[int]) -> None:
+def _take_streams(streams: Sequence[int]) -> None:
     """Make the caller's standard streams ours. pytest may have replaced them to capture output."""
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
@@ -91,26 +75,12 @@ def _fork_child(line: int) -> None:
     A child of an ordinary user may find that it has to be root of a user namespace. By then it has
     threads, with which it cannot enter one. So it exits, and the keeper forks another.
     """
-    if (pid := os.fork()) == 0:
+    if (status := fork_child(line)) is None:
         os.environ[user_namespace.FORKED_AGAIN] = str(os.getpid())
         return
-    status = _await_child(pid, line)
-
-    if status == user_namespace.WANTS_ROOT and os.geteuid() != 0:
-        if (pid := os.fork()) == 0:
-            user_namespace.enter_with_environment()
-            return
-        status = _await_child(pid, line)
-
-    _report(line, has_ended=True, number=status)
-    os._exit(0)
-
-
-def _await_child(pid: int, line: int) -> int:
-    _report(line, has_ended=False, number=pid)
-    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-
-
-def _report(line: int, *, has_ended: bool, number: int) -> None:
-    with suppress(ConnectionError):  # the caller has died
-        os.write(line, REPORT.pack(has_ended, number))
+    wants_root = status == user_namespace.WANTS_ROOT and os.geteuid() != 0
+    if wants_root and (status := fork_child(line)) is None:
+        user_namespace.enter_with_environment()
+        return
+    assert status is not None
+    end_keeper(line, status)
