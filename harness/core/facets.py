@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Annotated, Literal, Protocol
 import msgspec
 
 from splitbrain.core.builds import Move
-from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.errors import UsageError
 from splitbrain.core.file_operations import FilePoint, FileRecord
 from splitbrain.core.forced_stop import ForcedStop
@@ -796,8 +795,3 @@ class Testbed(Facets):
         object.__setattr__(self, "daemons", with_defaults(self.daemons, DaemonsDefaults))
         if self.network is not None:
             object.__setattr__(self, "network", with_defaults(self.network, NetworkDefaults))
-
-
-# These structs used to be dataclasses, and users' code may call `dataclasses.replace` on them.
-for _struct in (Skew, PacketFault, StressLoad, DiskFault, FileCorruption):
-    allow_dataclass_functions(_struct)

@@ -15,7 +15,6 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from splitbrain.core.dataclass_fields import allow_dataclass_functions
 from splitbrain.core.errors import UsageError
 from splitbrain.core.options import options_of
 from splitbrain.core.randomness import Keyed
@@ -443,8 +442,3 @@ def is_bypassed(proof: Value) -> bool:
     if not isinstance(proof, dict):
         return False
     return proof.get("bypassed") is True or any(map(is_bypassed, proof.values()))
-
-
-# These structs used to be dataclasses, and users' code may call `dataclasses.replace` on them.
-for _struct in (At, After, Condition, When, Fault, ResolvedFault):
-    allow_dataclass_functions(_struct)

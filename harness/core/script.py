@@ -21,14 +21,8 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.facts import read_record
 from splitbrain.core.fault import Seconds
 from splitbrain.core.objectives import ObjectiveResult, Objectives
-from splitbrain.core.operating import (
-    AwaitArmed,
-    DaemonStep,
-    HostStep,
-    MessageStep,
-    RunCommand,
-    SpecChanges,
-)
+from splitbrain.core.operating import AwaitArmed, DaemonStep, HostStep, MessageStep, SpecChanges
+from splitbrain.core.operating import RunCommand as RunCommand  # noqa: PLC0414 - for written tests
 from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Heal, Inject, Sleep
 from splitbrain.core.value import Value
 

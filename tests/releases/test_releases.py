@@ -33,7 +33,6 @@ each with `--time-limit 5 --rate 50 --seed 1`:
 0.11.0 is the last release for Python 3.11, and its runs were written with that.
 """
 
-import dataclasses
 import json
 import re
 import shutil
@@ -158,18 +157,6 @@ def test_a_run_from_before_there_were_seals_is_asked_about_once(
     assert "has no seal" in capsys.readouterr().err
     assert command("run --replay run --trust") == 0
     assert command("run --replay run") == 0
-
-
-def test_faults_and_schedules_can_be_changed_as_dataclasses():
-    from splitbrain import At, Fault, Schedule
-    from splitbrain.core.facets import PacketFault
-
-    fault = Fault(id="cut", kind="partition", start=At(1.0))
-    longer = dataclasses.replace(fault, duration_s=3.0)
-    assert (longer.id, longer.duration_s) == ("cut", 3.0)
-    assert dataclasses.replace(Schedule((fault,)), faults=(longer,)).faults == (longer,)
-    assert dataclasses.replace(PacketFault(loss=0.5), delay_ms=3.0).loss == 0.5
-    assert dataclasses.asdict(fault)["start"]["s"] == 1.0
 
 
 def test_records_of_stored_traces_are_joined_like_tuples():

@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from splitbrain.controller.evidence import daemon_watch
 from splitbrain.controller.final import final_phase, settler
@@ -90,22 +91,22 @@ def test_a_daemon_that_does_not_start_again_is_named_with_its_last_line(run, is_
 
 @pytest.mark.parametrize(("fails", "status"), [("2", Status.VALID), ("[2-9]", Status.INVALID)])
 def test_a_daemon_that_may_have_lacked_its_peers_is_started_once_more(run, fails, status):
-    result = run(replace(KILL, target="all"), fails=fails, shown="cat")
+    result = run(structs.replace(KILL, target="all"), fails=fails, shown="cat")
     assert result.verdicts["recovery"].status is status
     assert "n1 had exited under faults, and was started again" in " ".join(result.warnings)
     assert result.verdicts["logs"].status is Status.INVALID  # the traceback did end it
 
 
 def test_an_earlier_crash_is_no_reason_for_a_second_start(run):
-    later = replace(KILL, id="kill-2", start=At(1.0))
-    result = run(replace(KILL, duration_s=0.3), later, fails="[23]")
+    later = structs.replace(KILL, id="kill-2", start=At(1.0))
+    result = run(structs.replace(KILL, duration_s=0.3), later, fails="[23]")
     assert [anomaly.name for anomaly in result.verdicts["recovery"].anomalies] == ["daemon-down"]
     assert "was started again" not in " ".join(result.warnings)
 
 
 def test_a_daemon_is_not_blamed_if_its_data_directory_cannot_be_moved_aside(run):
     slow = Fault(id="disk-1", kind="disk", start=At(0.1), duration_s=0.1, target=["n2"])
-    slow = replace(slow, params={"shape": "slow", "slow_ms": 1})
+    slow = structs.replace(slow, params={"shape": "slow", "slow_ms": 1})
     result = run(slow, KILL, name="Restoring", fails="[2-9]", shown="mv /data/kv /data/old")
     for judged in (result, check_path(result.path, CheckOptions())):
         recovery = judged.verdicts["recovery"]
