@@ -6,6 +6,9 @@ computes is unknown, and on an overloaded machine tests time out.
 The method: there is always room for one try on each core. Further ones begin one at a time, and
 only while the queue of runnable threads is short and memory is left. Each result says whether the
 machine was overloaded nevertheless, as by other programs.
+
+The `Capacity` of hunts does not suit tries. It keeps a width for many seconds, whereas a try is
+over in a few, and one that hangs may be followed by one that computes.
 """
 
 import math
