@@ -33,6 +33,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.system import System
 from splitbrain.plugins.calls import is_users
 from splitbrain.plugins.role_systems import own_system, parts_of
+from splitbrain.plugins.tracebacks import error_text
 from splitbrain.util.polling import watching_obstacles
 
 REFUSAL_S = 0.5
@@ -161,7 +162,7 @@ class _Patience:
         except GaveUpError, InterruptedRunError:
             raise
         except Exception as error:
-            self._note(f"{type(error).__name__}: {error}")
+            self._note(error_text(error))
             raise
         if reason is not None:
             self._note(reason)

@@ -5,7 +5,7 @@ code outside the directories of Python and of installed packages is the user's. 
 be installed, so if no frame is the user's, the first foreign file is taken for the plug-in.
 
 `error_text` gives "KeyError: 'x'", and `located_error` gives "KeyError: 'x' (mydb.py, line 12)".
-The other `..._error_text` functions choose between those two forms. The `..._location` functions
+Most other `..._error_text` functions choose between those two forms. The `..._location` functions
 return only "mydb.py, line 12".
 """
 
@@ -14,7 +14,7 @@ import re
 import sys
 import sysconfig
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import FrameType
 
@@ -47,13 +47,29 @@ MESSAGE_LIMIT = 800
 """Longest part of an error message that is kept, so that its source location fits too."""
 
 
-def error_text(error: BaseException) -> str:
-    """Return an error's type and message on one line."""
+def error_text(
+    error: BaseException,
+    *,
+    shorten: Callable[[str], str] = lambda message: " ".join(message.split()),
+    plain: tuple[type[BaseException], ...] = (),
+) -> str:
+    """Return an error's type and message, by default on one line.
+
+    shorten: returns what is kept of the message. plain: types whose name adds nothing.
+    """
     try:
-        text = " ".join(str(error).split())
+        message = shorten(str(error))
     except Exception:  # noqa: BLE001 - a foreign exception may not even have a text
-        text = "?"
-    return f"{type(error).__name__}: {text}" if text else type(error).__name__
+        message = "?"
+    if not message:
+        return type(error).__name__
+    return message if isinstance(error, plain) else f"{type(error).__name__}: {message}"
+
+
+def brief_error_text(error: BaseException, plain: tuple[type[BaseException], ...] = ()) -> str:
+    """Like `error_text`, with only the first line of the message, in characters that UTF-8 has."""
+    text = error_text(error, shorten=lambda it: it.strip().partition("\n")[0], plain=plain)
+    return text.encode(errors="replace").decode()
 
 
 def client_error_text(error: BaseException) -> str:

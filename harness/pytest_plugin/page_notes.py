@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from splitbrain.core.errors import HarnessError
+from splitbrain.plugins.tracebacks import error_text
 from splitbrain.pytest_plugin.own_output import Line, OutputListener
 from splitbrain.pytest_plugin.repeats import SEED_FIXTURE
 
@@ -173,12 +174,8 @@ def list_own_frames(item: pytest.Item, error: BaseException) -> list[tuple[CodeT
 def _read_message(report: pytest.TestReport, error: BaseException | None) -> str:
     if error is None:  # as for a strict xfail that has passed
         return report.longreprtext
-    try:
-        text = str(error)
-    except Exception:  # noqa: BLE001 - the user's own class
-        text = ""
-    is_plain = isinstance(error, AssertionError | pytest.fail.Exception | pytest.skip.Exception)
-    return text if is_plain and text else f"{type(error).__name__}: {text}".removesuffix(": ")
+    plain = (AssertionError, pytest.fail.Exception, pytest.skip.Exception)
+    return error_text(error, shorten=str, plain=plain)
 
 
 def _read_source(function: object) -> SourceExcerpt | None:

@@ -19,6 +19,7 @@ from msgspec import structs
 
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.store.sweep_file import Outcome, Try
 from splitbrain.sweep.daemon_endings import has_daemon_given_up
 from splitbrain.sweep.giving_up import is_connection_error, is_connection_error_of_program
@@ -332,10 +333,4 @@ def _describe_miss(raised: _Raised | None, *, is_verdict: bool, run: str | None)
 
 def describe_error(error: BaseException) -> str:
     """Return the first line of an exception, with its class unless that says nothing."""
-    try:
-        first_line = str(error).strip().partition("\n")[0].encode(errors="replace").decode()
-    except Exception:  # noqa: BLE001 - the user's own class
-        first_line = ""
-    if first_line and isinstance(error, AssertionError | WaitTimeoutError):
-        return first_line
-    return f"{type(error).__name__}: {first_line}".removesuffix(": ")
+    return brief_error_text(error, plain=(AssertionError, WaitTimeoutError))

@@ -18,6 +18,7 @@ import msgspec
 import platformdirs
 
 from splitbrain.core.places import Program
+from splitbrain.plugins.tracebacks import error_text
 from splitbrain.symbols.dwarf import Dwarf
 from splitbrain.symbols.go_functions import go_program
 from splitbrain.symbols.image import Elf, Image, NoLinesError
@@ -83,7 +84,7 @@ def _describe_failure(name: str, what: str, error: Exception) -> str:
     if isinstance(error, NoLinesError):
         return str(error)
     logger.info("%s %s", name, what, exc_info=error)
-    return f"{what} ({type(error).__name__}: {error})"
+    return f"{what} ({error_text(error)})"
 
 
 def cached_program(

@@ -12,6 +12,7 @@ from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.nemeses.schedules.by_role import draw_by_role
+from splitbrain.plugins.tracebacks import error_text
 
 
 def draw_valid_faults(nemesis: Nemesis, rng: Keyed, context: DrawContext) -> tuple[Fault, ...]:
@@ -35,7 +36,7 @@ def validate_draw(kind: str, draw: Callable[[], Iterable[Fault]]) -> tuple[Fault
     except HarnessError:
         raise
     except Exception as error:
-        message = f"the nemesis {kind!r} failed in `draw`: {type(error).__name__}: {error}"
+        message = f"the nemesis {kind!r} failed in `draw`: {error_text(error)}"
         raise ContractError(message) from error
 
     for fault in drawn:

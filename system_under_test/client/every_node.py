@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from splitbrain.core.host import Topology
+from splitbrain.plugins.tracebacks import error_text
 from splitbrain.util.polling import report_obstacle
 
 logger = logging.getLogger(__name__)
@@ -65,7 +66,7 @@ def ask_every_node[T](
     # Take a copy, since late threads may still add answers and errors.
     answered = dict(answers)
     for node, error in sorted(dict(errors).items()):
-        report_obstacle(f"{node}: {type(error).__name__}: {error}")
+        report_obstacle(f"{node}: {error_text(error)}")
     return {node: answered[node] for node in topology.nodes if node in answered}
 
 

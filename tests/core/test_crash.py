@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.core.value import require_value
-from splitbrain.plugins.tracebacks import located_error, own_frames
+from splitbrain.plugins.tracebacks import brief_error_text, located_error, own_frames
 
 CODE = """
 import json
@@ -67,3 +67,19 @@ def test_an_error_without_text_or_with_a_broken_one() -> None:
     assert located_error(ValueError()) == "ValueError"
     assert located_error(Mute()) == "Mute: ?"
     assert located_error(ValueError("a\n  b")) == "ValueError: a b"
+
+
+@pytest.mark.parametrize(
+    ("error", "text"),
+    [
+        (OSError("\nno route\nto n1"), "OSError: no route"),
+        (OSError("no file \udcff"), "OSError: no file ?"),
+        (TimeoutError(), "TimeoutError"),
+        (AssertionError("paid twice\nassert 2 == 1"), "paid twice"),
+        (AssertionError(), "AssertionError"),
+        (type("Mute", (Exception,), {"__str__": None})(), "Mute: ?"),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_any_error_has_a_first_line(error: BaseException, text: str) -> None:
+    assert brief_error_text(error, plain=(AssertionError,)) == text

@@ -36,6 +36,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly
+from splitbrain.plugins.tracebacks import error_text
 
 _MAX_STATES = 150_000
 """How many search states may be visited to shrink one key. This takes some seconds."""
@@ -80,7 +81,7 @@ def _explain_safely(explain: Callable[[], Anomaly], history: Callable[[], Histor
     except Exception as error:  # noqa: BLE001 - an error here must not lose the verdict
         why = (
             "the first of them are shown, since the search for those that prove it failed: "
-            f"{type(error).__name__}: {error}"
+            f"{error_text(error)}"
         )
         return _report_unexplained(history(), why)
 

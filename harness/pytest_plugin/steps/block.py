@@ -46,13 +46,13 @@ from splitbrain.core.script import (
 from splitbrain.core.spec_changes import Configure
 from splitbrain.core.verdict import Status
 from splitbrain.plugins.references import passing, share_objects
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.guards import drop_deferred_guards, raise_deferred_guards
 from splitbrain.pytest_plugin.outcome import ENDS_OF_SESSION
 from splitbrain.pytest_plugin.recording import RaisedVerdict, Recording
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.pytest_plugin.steps.connection import Connection, RunEndedError, find_line
-from splitbrain.pytest_plugin.steps.driver_errors import describe_error
 from splitbrain.pytest_plugin.steps.sites import taking_site
 from splitbrain.pytest_plugin.steps.sweeping import SweepCalls
 from splitbrain.pytest_plugin.trials import discard_trial, is_trial
@@ -306,7 +306,7 @@ class Block:
         """Return the failure that takes the place of an exception which might hide anomalies."""
         failure = AssertionError(result.explanation)
         line = find_line(walk_tb(error.__traceback__))
-        failure.add_note(f"the block was left at {line} by {describe_error(error)}")
+        failure.add_note(f"the block was left at {line} by {brief_error_text(error)}")
         for name in self._expected:
             failure.add_note(f"expected {_add_spelling_hint(name, result)}")
         return failure
@@ -366,7 +366,7 @@ class Block:
                 self._connection.end(None, find_line(walk_stack(inspect.currentframe())))
             else:
                 line = find_line(walk_tb(error.__traceback__))
-                self._connection.end(describe_error(error), line)
+                self._connection.end(brief_error_text(error), line)
 
     def _stop_run(self) -> None:
         """Make sure that the run is over, and so that no fault is left."""

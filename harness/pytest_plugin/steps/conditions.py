@@ -14,8 +14,9 @@ from typing import cast
 from splitbrain.core.errors import UsageError, WaitTimeoutError
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import TryCondition
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.steps.connection import Connection
-from splitbrain.pytest_plugin.steps.driver_errors import Errors, describe_error, list_error_classes
+from splitbrain.pytest_plugin.steps.driver_errors import Errors, list_error_classes
 from splitbrain.pytest_plugin.steps.outcomes import (
     ANSWERS_IN_CONDITION,
     CommandResult,
@@ -78,7 +79,7 @@ def await_condition[T](
             f"gave {_SHORT_REPR.repr(value)}" if all(answers) else "got no answer to an operation"
         )
         if last_error is not None:
-            seen = f"raised {describe_error(last_error)}"
+            seen = f"raised {brief_error_text(last_error)}"
         if is_late:
             break
         connection.take(Sleep(RETRY_S))

@@ -39,10 +39,10 @@ from splitbrain.core.script import (
     StepStatus,
 )
 from splitbrain.core.spec_changes import Configure, collect_changes, describe_idle_configure
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.guards import defer_guards, raise_guard
 from splitbrain.pytest_plugin.own_output import SIMULATED_TIMES_S
 from splitbrain.pytest_plugin.steps.addresses import Addresses
-from splitbrain.pytest_plugin.steps.driver_errors import describe_error
 from splitbrain.pytest_plugin.steps.thread_count import ThreadCount
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
@@ -334,7 +334,7 @@ class Connection:
                 id=self._call_count,
                 threads=self._threads.count(),
                 unrepeatable=unrepeatable,
-                handling=None if (error := sys.exception()) is None else describe_error(error),
+                handling=None if (error := sys.exception()) is None else brief_error_text(error),
             )
             answer = self._answers[call.id] = Future()
             assert self._channel is not None

@@ -1,4 +1,4 @@
-"""The exceptions of a test's own code, such as its driver: their classes, and their texts."""
+"""The exceptions of a test's own code, such as its driver: the classes that it may name."""
 
 from splitbrain.core.errors import UsageError
 
@@ -16,9 +16,3 @@ def list_error_classes(errors: object, argument: str) -> tuple[type[Exception], 
             message = f"{argument}= takes classes of exceptions, not {item!r:.60}"
             raise UsageError(message, advice=f"write {argument}=(OSError, YourDriversError)")
     return classes
-
-
-def describe_error(error: BaseException) -> str:
-    """Return the class and the first line of an exception."""
-    first_line = str(error).partition("\n")[0].encode(errors="replace").decode()
-    return f"{type(error).__name__}: {first_line}"

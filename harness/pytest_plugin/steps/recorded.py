@@ -7,13 +7,14 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Invocation
 from splitbrain.core.script import BeginOperation, EndOperation
 from splitbrain.core.value import Value, require_value
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.steps.connection import (
     BY_DRIVER,
     UNJUDGED,
     Connection,
     find_calling_line,
 )
-from splitbrain.pytest_plugin.steps.driver_errors import Errors, describe_error, list_error_classes
+from splitbrain.pytest_plugin.steps.driver_errors import Errors, list_error_classes
 from splitbrain.pytest_plugin.steps.handle import Handle
 
 __tracebackhide__ = True
@@ -75,7 +76,7 @@ class RecordedOperation(Handle):
     def _end_with_error(self, error: BaseException) -> None:
         if self._connection.is_usable and isinstance(error, Exception):
             is_refused = isinstance(error, self._refusals) and not isinstance(error, UsageError)
-            text = describe_error(error)
+            text = brief_error_text(error)
             step = EndOperation(self._id, "fail" if is_refused else "info", error=text)
             self._connection.take(step, self._line, unrepeatable=BY_DRIVER)
 

@@ -14,10 +14,10 @@ from contextvars import ContextVar
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
+from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.guards import defer_check
 from splitbrain.pytest_plugin.lost_errors import FollowedRaise, find_current_task
 from splitbrain.pytest_plugin.steps.connection import describe_call
-from splitbrain.pytest_plugin.steps.driver_errors import describe_error
 
 if TYPE_CHECKING:
     from asyncio import Task
@@ -66,5 +66,5 @@ def _describe_if_lost(followed: FollowedRaise, call: str) -> str | None:
         return None
     return (
         f"{call} failed in a thread or task, and the test never saw that: catch the "
-        f"error there, or ask its future for the result ({describe_error(followed.error)})"
+        f"error there, or ask its future for the result ({brief_error_text(followed.error)})"
     )
