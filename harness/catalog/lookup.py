@@ -56,6 +56,7 @@ from splitbrain.plugins.calls import call_plugin
 from splitbrain.plugins.references import names_object
 from splitbrain.plugins.role_systems import WithRoleSystems
 from splitbrain.plugins.tracebacks import located_error
+from splitbrain.store.concealed import require_revealed
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
@@ -125,6 +126,7 @@ def system(name: str, options: Mapping[str, Value], *, seed: int) -> System:
 
     Raises: UsageError if the name is unknown, ContractError if it is not a system.
     """
+    require_revealed({"options": dict(options)})  # also has them masked in the errors below
     built = SystemAdapter.of(_build("system", name, {"seed": seed, **options}), name)
 
     # A group of nodes may run another system, such as the etcd that this one relies on.

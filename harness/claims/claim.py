@@ -19,7 +19,7 @@ from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import is_attached
 from splitbrain.shrinking.attempt_outcome import attempt_of
-from splitbrain.util.passwords import passwords_in
+from splitbrain.util.masking import list_secrets
 
 _CONNECTION_OPTIONS = ("port", "user", "database", "tls", "emulated")
 
@@ -111,7 +111,7 @@ def with_default_options(plan: Plan) -> Plan:
         if (
             "/" not in str(value)
             and name not in _CONNECTION_OPTIONS
-            and not any(passwords_in(value, name))
+            and not list_secrets(value, name)
         ):
             with contextlib.suppress(HarnessError):  # it has no default
                 remaining = {other: item for other, item in kept.items() if other != name}

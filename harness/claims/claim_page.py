@@ -5,6 +5,7 @@ interprets the evidence of that run for reports, for example by listing the faul
 """
 
 import json
+import os
 import platform
 import shutil
 from collections.abc import Iterator, Mapping
@@ -14,7 +15,7 @@ from splitbrain import catalog
 from splitbrain.analysis.suspects import SUSPECTS
 from splitbrain.claims.claim import Claim
 from splitbrain.claims.excerpts import log_excerpts, transcript
-from splitbrain.claims.passwords import mask_passwords
+from splitbrain.claims.passwords import remove_secrets
 from splitbrain.core.facts import Facts
 from splitbrain.core.guarantee import CheckedLevel, level_name
 from splitbrain.report.explanation.account import Account
@@ -24,8 +25,10 @@ from splitbrain.report.exports.ci_files import as_code
 from splitbrain.report.page import PAGE
 from splitbrain.report.safe_text import escape_markdown, safe
 from splitbrain.store.page_command import correct_page_command
-from splitbrain.store.run_directory import RunDirectory
+from splitbrain.store.run_directory import RunDirectory, plan_to_value
+from splitbrain.util.masking import list_secrets, mask_options
 from splitbrain.util.plurals import count_text
+from splitbrain.util.private_folder import make_private_folder
 from splitbrain.verdicts.check import show_path
 from splitbrain.version import __version__
 
@@ -61,8 +64,8 @@ _EXACT_REPLAY_NOTE = (
     "",
 )
 _MASKED_NOTE = (
-    b"- Passwords are overwritten with x, or 9 in numbers, and the nodes' data is left out. To"
-    b" repeat the run, write yours into `run/plan.json`.\n"
+    b"- Passwords are masked, and the nodes' data may be left out. If a replay needs a password, it"
+    b" names the environment variable for yours.\n"
 )
 _GENERAL_CHECKERS = ("logs", "recovery")
 """Checkers whose guarantee is the same for every workload."""
@@ -71,8 +74,9 @@ _GENERAL_CHECKERS = ("logs", "recovery")
 def write_claim(claim: Claim, folder: Path) -> None:
     """Write the folder, replacing an earlier one about the same failure."""
     shutil.rmtree(folder, ignore_errors=True)
+    make_private_folder(folder / "run")
     directory = RunDirectory(folder)
-    shutil.copytree(claim.run.path, folder / "run")
+    shutil.copytree(claim.run.path, folder / "run", dirs_exist_ok=True)
     account = Account.of(claim.run.evidence)
     directory.write("transcript.txt", transcript(account, claim.anomaly).encode())
     for name, text in log_excerpts(account, claim.anomaly):
@@ -80,8 +84,8 @@ def write_claim(claim: Claim, folder: Path) -> None:
     directory.write("README.md", _readme(claim, account).encode())
 
     run = folder / "run"
-    had_passwords = mask_passwords(folder, run)
-    if had_passwords:
+    has_login = bool(list_secrets(plan_to_value(claim.plan)) or os.getenv("SPLITBRAIN_PASSWORD"))
+    if remove_secrets(folder, run, has_login=has_login):
         from splitbrain.report.page.document import write_page  # noqa: PLC0415 - slow to import
 
         # The page embeds compressed data, in which passwords cannot be overwritten. It is therefore
@@ -182,7 +186,7 @@ def _readme(claim: Claim, account: Account) -> str:
     version = Facts(facts).system_version or f"{plan.system}, version unknown"
     rows = [
         ("database", str(version)),
-        ("options", json.dumps({**plan.options}) if plan.options else "defaults"),
+        ("options", json.dumps(mask_options(plan.options)) if plan.options else "defaults"),
         ("nodes", str(plan.node_count)),
         ("splitbrain", __version__),
         ("machine", f"{platform.system()} {platform.release()}, {platform.machine()}"),

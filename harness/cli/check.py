@@ -1,6 +1,5 @@
 """The commands that work on recorded histories: `check`, `export` and `show`."""
 
-import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -29,6 +28,7 @@ from splitbrain.cli.output import (
     Results,
     console,
     ignoring_closed_pipe,
+    print_as_json,
     print_json,
     say,
     store_traceback,
@@ -505,7 +505,7 @@ def _report_unchecked(path: Path, error: HarnessError, *, as_json: bool) -> RunR
     result = judge_run(Case(label=str(path), path=path, failure=str(error), refused=refused))
     if as_json:
         value = {"path": str(path), "verdict": "unknown", "error": str(error), "checkers": {}}
-        click.echo(json.dumps(value))
+        print_as_json(value)
     say(str(error), choose_exit_code(result))
     return result
 
@@ -523,7 +523,7 @@ def _show_summary(file: Path, *, html: bool, as_json: bool) -> int:
         if html:
             click.echo(write_summary_page(path))
         elif as_json:
-            click.echo(json.dumps(summary.to_value()))
+            print_as_json(summary.to_value())
         else:
             show_many_runs(console(), summary, path)
     return VALID

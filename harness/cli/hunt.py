@@ -12,7 +12,6 @@ Four properties of the kind of cluster decide how that is done:
 - `is_local`: the hosts share this machine, so the hunt chooses their number and load.
 """
 
-import json
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -51,7 +50,7 @@ from splitbrain.cli.options import (
     plan_options,
     values_option,
 )
-from splitbrain.cli.output import Collected, ignoring_closed_pipe, say
+from splitbrain.cli.output import Collected, ignoring_closed_pipe, print_as_json, say
 from splitbrain.cli.request import Request
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import listed_names
@@ -356,7 +355,7 @@ def _deliver_summary(search: Hunt, collected: Collected | None, *, as_json: bool
         collected.summary_path = search.summary_path
     elif as_json:
         with ignoring_closed_pipe():
-            click.echo(json.dumps(search.to_value()))
+            print_as_json(search.to_value())
 
 
 def _require_folders(*files: Path | None) -> None:

@@ -56,7 +56,14 @@ def print_json(result: RunResult, path: Path | None, collected: Collected | None
     from splitbrain.report.exports.as_json import result_as_json  # noqa: PLC0415
 
     value = result_as_json(result) | {"path": None if path is None else str(path)}
-    click.echo(json.dumps(value))
+    print_as_json(value)
+
+
+def print_as_json(value: object) -> None:
+    """Print a value as one line of JSON, with its secrets masked."""
+    from splitbrain.util.masking import mask_value  # noqa: PLC0415
+
+    click.echo(json.dumps(mask_value(value)))
 
 
 def console(*, stderr: bool = False) -> Console:
@@ -87,11 +94,13 @@ def store_traceback(error: BaseException) -> str:
     """Write the traceback to a file, and return a line that names it."""
     import platformdirs  # noqa: PLC0415
 
+    from splitbrain.util.masking import mask_text  # noqa: PLC0415
+
     line = f"the harness failed: {type(error).__name__}: {error}".splitlines()[0]
     file = Path(platformdirs.user_state_dir("splitbrain")) / "crash.log"
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text("".join(traceback.format_exception(error)))
+        file.write_text(mask_text("".join(traceback.format_exception(error))))
     except OSError as refused:
         return f"{line} (and its traceback cannot be written: {refused.strerror})"
     return f"{line}; the traceback is in {file}"

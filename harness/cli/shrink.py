@@ -1,6 +1,5 @@
 """The command `shrink`, and the steps that `new test` shares with it."""
 
-import json
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,7 +9,7 @@ from splitbrain.cli import completion
 from splitbrain.cli.examples import examples
 from splitbrain.cli.machine import enter_network, kind_of, usable_workers
 from splitbrain.cli.options import STORE, TRUST, catalog_option
-from splitbrain.cli.output import console, ignoring_closed_pipe, say
+from splitbrain.cli.output import console, ignoring_closed_pipe, print_as_json, say
 from splitbrain.core.exit_code import INVALID, UNKNOWN
 
 if TYPE_CHECKING:
@@ -117,7 +116,7 @@ def shrink(
 
     with ignoring_closed_pipe():
         if as_json:
-            click.echo(json.dumps(shrunk_as_json(shrunk, failed_on_hosts)))
+            print_as_json(shrunk_as_json(shrunk, failed_on_hosts))
         else:
             show_shrunk(console(), shrunk, failed_on_hosts, verbose=verbose)
     return INVALID  # the exit code is the verdict of the shrunk run

@@ -6,7 +6,7 @@ The method: compare several recordings. A word is *steady* if all of them have i
 look like an id or a date. Messages with the same steady words are of one *kind*. A kind's pattern
 begins with its first words, and gets further ones until it matches no other kind, as far as words
 can tell them apart. The rest is left to counting. Each pattern is then tried on the recordings, as
-a trap would do it, and kept only if it finds its message in all of them.
+a trap would do it, and kept only if it finds its message in all of them. Secrets are never steady.
 
 A kind that comes a few times, and equally often in all recordings, has a point for each time. Any
 other is taken for a poll, and has one. So is a kind that comes at equal intervals.
@@ -28,6 +28,7 @@ from splitbrain.cluster.agent.network.conversation import (
     has_words,
     list_words,
 )
+from splitbrain.cluster.message_secrets import learn_from_messages, list_public_words
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.tcp_messages import ANY, Message, Pattern, Point, Points, Recording, Shape
 
@@ -72,6 +73,7 @@ class _Seen:
 
 def find_points(recordings: Sequence[Recording]) -> Points:
     """Return the points of some runs of one test. Three recordings are enough as a rule."""
+    learn_from_messages(recordings)
     steady = _find_steady_words(recordings)
     runs = [[*_read_messages(recording, steady)] for recording in recordings]
     by_kind: dict[_Kind, list[list[_Seen]]] = defaultdict(lambda: [[] for _ in runs])
@@ -117,7 +119,8 @@ def _read_messages(recording: Recording, steady: frozenset[str]) -> Iterator[_Se
     for index, message in enumerate(recording.messages):
         texts = (message.request, message.text) if message.is_reply else (message.text, "")
         words = dict(zip(_PARTS, map(list_words, (*texts, message.after)), strict=True))
-        steady_words = {part: [it for it in words[part] if it in steady] for part in _PARTS}
+        public = dict(zip(_PARTS, map(list_public_words, (*texts, message.after)), strict=True))
+        steady_words = {part: [it for it in public[part] if it in steady] for part in _PARTS}
         # A request such as COMMIT says too little, and is told apart by the one before it.
         if len(steady_words["request"]) > 1:
             steady_words["after"] = []

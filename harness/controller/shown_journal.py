@@ -2,8 +2,8 @@
 
 from typing import Protocol
 
-from splitbrain.core.journal import Record, encode, read_record
-from splitbrain.store.journal_file import Journal
+from splitbrain.core.journal import Record, read_record
+from splitbrain.store.journal_file import Journal, encode_masked
 
 
 class RecordMonitor(Protocol):
@@ -22,7 +22,7 @@ class ShownJournal:
         self.lock = journal.lock
 
     def append(self, record: Record) -> int:
-        return self.append_frame(encode(record), type(record))
+        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         index = self._journal.append_frame(frame, kind)

@@ -401,6 +401,8 @@ class ClusterDescription(msgspec.Struct, frozen=True, kw_only=True):
     """By node, the address at which the other nodes and the run's clients reach it."""
     network: int | None = None
     """Identifies the network of the run's clients; None in the simulator."""
+    secrets: tuple[str, ...] = ()
+    """Those that the run knows, so that the test's process masks them too."""
 
 
 class TakenStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

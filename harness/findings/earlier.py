@@ -88,7 +88,7 @@ def write_earlier_finding(earlier: EarlierFinding) -> None:
         **msgspec.to_builtins(details),
         "plan": plan_to_value(earlier.plan),
     }
-    RunDirectory(earlier.file.parent).write_json(earlier.file.name, value)
+    RunDirectory(earlier.file.parent).write_concealed(earlier.file.name, value)
 
 
 def locate_finding_file(store: Path, failure: Failure, plan: Plan, tag: str = "") -> Path:

@@ -13,6 +13,7 @@ import pytest
 
 from splitbrain.report.commands import short_path
 from splitbrain.report.terminal.brief import fitted, rows_of
+from splitbrain.util.masking import learn_environment, mask_text
 
 ROWS = 30
 """The height of a shortened failure. pytest adds five rows: two headings and its summary."""
@@ -55,7 +56,8 @@ def _list_notes(error: BaseException) -> list[str]:
 
 def _save_full_report(report: pytest.TestReport, file: Path) -> None:
     captured = (f"--- {title} ---\n{text}" for title, text in report.sections)
-    file.write_text("\n\n".join([report.longreprtext, *captured]), "utf-8", "replace")
+    learn_environment()
+    file.write_text(mask_text("\n\n".join([report.longreprtext, *captured])), "utf-8", "replace")
 
 
 def _replace_failure_text(item: pytest.Item, report: pytest.TestReport, text: str) -> None:

@@ -15,6 +15,7 @@ import pytest
 from splitbrain.pytest_plugin.page_notes import list_own_frames, note_report
 from splitbrain.pytest_plugin.recording import RECORDING, Recording
 from splitbrain.pytest_plugin.repeats import NOT_REPEATED, SEED_FIXTURE, is_left_out
+from splitbrain.util.private_folder import make_private_folder
 
 IS_REMOTE = "splitbrain_is_remote"
 """The key in a worker's `workerinput` that says whether the main process cannot see its files."""
@@ -43,6 +44,9 @@ def attach(report: pytest.TestReport, item: pytest.Item, error: BaseException | 
     """Move a test's new entries and warnings to its report."""
     import msgspec  # noqa: PLC0415 - keeps pytest quick
 
+    from splitbrain.util.masking import learn_environment  # noqa: PLC0415
+
+    learn_environment()  # before the test's teardown resets its variables
     recording = item.stash.get(RECORDING, None) or Recording()
     if report.failed:
         recording.delete_trials()
@@ -80,7 +84,7 @@ def store_remote_pages(attachment: Attachment, store: Path) -> None:
         if (page := attachment["pages"].get(entry["path"])) is not None:
             run = store.joinpath(*Path(entry["path"]).parts[-2:])
             with suppress(OSError):  # the index then says that there is no page
-                run.mkdir(parents=True, exist_ok=True)
+                make_private_folder(run)
                 (run / _PAGE).write_bytes(page)
                 entry["path"] = str(run)
 

@@ -147,6 +147,14 @@ class SuiteCollector:
             test = self._tests[report.nodeid] = _CollectedTest(report.nodeid)
             test.update_outcome(report, line="")
 
+    @pytest.hookimpl(tryfirst=True, specname="pytest_runtest_logreport")
+    def pytest_mask_report(self, report: pytest.TestReport) -> None:
+        """Mask secrets, before any plug-in shows the report of a test that uses splitbrain."""
+        if get_attachment(report) is not None:
+            from splitbrain.pytest_plugin.masked_reports import mask_report  # noqa: PLC0415 - keeps pytest quick
+
+            mask_report(report)
+
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Take the runs and the outcome from a report, which may come from another process."""
         attachment = get_attachment(report)

@@ -31,6 +31,7 @@ from splitbrain.store.run_copy import link_run
 from splitbrain.store.run_directory import RunDirectory
 from splitbrain.store.summary_file import HuntedFailure, read_summary
 from splitbrain.store.sweep_file import SWEEP_FILE
+from splitbrain.util.private_folder import make_private_folder
 
 INDEX = "index.html"
 TEXT_LIMIT = 1000
@@ -203,7 +204,7 @@ def _bring_summary(source: Path, store: Path) -> Path:
 
     target = store / source.parent.name / source.name
     if not target.exists():
-        target.parent.mkdir(parents=True, exist_ok=True)
+        make_private_folder(target.parent)
         shutil.copyfile(source, target)
     return write_summary_page(target)
 

@@ -16,6 +16,7 @@ from rich.console import Console
 
 from splitbrain.core.value import Value
 from splitbrain.report.safe_text import UNLIMITED, is_plain_word, safe, shorten, value_pieces
+from splitbrain.util.masking import mask_text
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,7 +73,7 @@ class Glyphs:
 
     def argument(self, word: object) -> str:
         """Return a path or text as one word for a shell; hidden characters are escaped."""
-        text = str(word)
+        text = mask_text(str(word))
         if isinstance(word, Path) and text.startswith("-"):
             text = f"./{text}"  # so that a command does not take the path for an option
         if self.text(text) == text:
@@ -118,7 +119,7 @@ class Glyphs:
     def key(self, key: Value, cells: int = UNLIMITED) -> str:
         """Return a key like `value`, but a plain word without quotes."""
         if isinstance(key, str) and is_plain_word(key, cells):
-            return shorten(key, cells, ellipsis=self.ellipsis)
+            return shorten(mask_text(key), cells, ellipsis=self.ellipsis)
         return self.value(key, cells)
 
 

@@ -25,6 +25,7 @@ from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.implied_settings import IMPLIED_SETTINGS
 from splitbrain.report.known_findings import describe_cause, describe_nature
 from splitbrain.report.operation_text import counts_text
+from splitbrain.util.masking import mask_options
 from splitbrain.util.plurals import count_text
 
 REASON_LIMIT = 400
@@ -142,7 +143,8 @@ def names_text(plan: Plan, glyphs: Glyphs) -> str:
 
 def settings(plan: Plan, glyphs: Glyphs) -> Sequence[str]:
     """Return the options and parameters that were set, each as NAME=VALUE."""
-    pairs = [*plan.options.items(), *plan.parameters.items(), *plan.cluster_options.items()]
+    groups = (plan.options, plan.parameters, plan.cluster_options)
+    pairs = [pair for group in groups for pair in mask_options(group).items()]
     return [
         glyphs.text(f"{name}={glyphs.key(value, max(1, LABEL_LIMIT - len(name) - 1))}", LABEL_LIMIT)
         for name, value in pairs

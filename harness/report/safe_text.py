@@ -2,6 +2,7 @@ r"""Escapes text from nodes and histories for display.
 
 Such text may contain escape codes, line breaks, marks that change the writing direction, and bytes
 that are not text. All of it is displayed in escaped form (`\x1b`, `\n`, `\u202e`).
+Secrets are masked.
 """
 
 import json
@@ -13,6 +14,7 @@ from collections.abc import Iterator
 from rich.cells import cell_len
 
 from splitbrain.core.value import Value
+from splitbrain.util.masking import mask_text
 
 MARKS_LIMIT = 2
 DEPTH_LIMIT = 6
@@ -35,6 +37,7 @@ def safe(text: str, *, ascii_only: bool = False) -> str:
     More than `MARKS_LIMIT` combining marks on one letter are escaped, since they would overlap the
     lines above. An undecodable byte (a lone surrogate from `surrogateescape`) becomes `\xNN`.
     """
+    text = mask_text(text)
     if text.isascii() and text.isprintable():
         return text
     parts: list[str] = []

@@ -288,7 +288,7 @@ def _store_evidence(run: RunDirectory, outcome: RunOutcome) -> RunOutcome:
     """Write the evidence before it is judged, so that it is kept if the program is killed."""
     try:
         run.write_evidence(outcome.evidence)
-        run.write_json(
+        run.write_concealed(
             "resolved.json", [fault.to_value() for fault in resolved_of(outcome.evidence)]
         )
     except StoreError as error:

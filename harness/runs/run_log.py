@@ -7,10 +7,14 @@ from collections.abc import Iterator
 from splitbrain.core.errors import StoreError
 from splitbrain.core.run import Monitor
 from splitbrain.store.run_directory import RunDirectory
+from splitbrain.util.masking import mask_text
 
 
 class _RunLog(logging.FileHandler):
     """The run's log; write errors are ignored, since the journal reports a full disk."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return mask_text(super().format(record))
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - logging's own name
         """Drop the record."""

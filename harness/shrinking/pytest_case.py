@@ -22,7 +22,8 @@ from splitbrain.core.run import DRAWINGS, Plan
 from splitbrain.core.value import Value
 from splitbrain.shrinking.python_source import INDENT, WIDTH, Expression, SourceWriter, literal
 from splitbrain.shrinking.recheck import required_runs
-from splitbrain.util.passwords import named_items, password_spans
+from splitbrain.util.masking import find_spellings
+from splitbrain.util.passwords import find_secrets_in_items, find_secrets_in_value, join_spans
 from splitbrain.util.plurals import count_text
 
 
@@ -209,8 +210,15 @@ class _Passwords:
         if isinstance(value, Mapping):
             return {key: self.hidden(item, key) for key, item in value.items()}
         if isinstance(value, (list, tuple)):
-            return type(value)(self.hidden(item, key) for key, item in named_items(value, name))
-        if isinstance(value, Expression) or not (spans := password_spans(value, name)):
+            pairs = zip(value, find_secrets_in_items(value), strict=True)
+            return type(value)(
+                self._hide(item, spans) if spans else self.hidden(item) for item, spans in pairs
+            )
+        return self._hide(value, find_secrets_in_value(value, name))
+
+    def _hide(self, value: object, found: Iterable[tuple[int, int]]) -> object:
+        spans = join_spans([*found, *(find_spellings(value) if type(value) is str else ())])
+        if not spans:
             return value
         source = " + ".join(self._split_at_passwords(str(value), spans))
         return Expression(source if isinstance(value, str) else f"int({source} or 0)")

@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import structs
+
 from splitbrain.core.errors import JournalError, StoreError, UsageError
 from splitbrain.core.evidence import Evidence, from_journal
 from splitbrain.core.journal import (
@@ -31,8 +33,10 @@ from splitbrain.core.journal import (
     encode,
     read_record,
 )
+from splitbrain.store.concealed import conceal
 from splitbrain.store.reading import open_regular, read_regular, readable
 from splitbrain.util.linux import reserve_space
+from splitbrain.util.masking import mask_value, may_have_secret
 
 CHUNK_BYTES = 4 * 1024 * 1024
 """How far ahead the file is allocated. On a nearly full disk this is halved until it fits."""
@@ -113,7 +117,7 @@ class JournalWriter:
 
         Raises: StoreError when the disk is full, ValueError for a record that is too large.
         """
-        return self.append_frame(encode(record), type(record))
+        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         """Write a record encoded by `encode`, and return its index."""
@@ -205,6 +209,19 @@ class JournalWriter:
         self._free_until = target - begins - RESERVE_BYTES
 
 
+def encode_masked(record: Record) -> bytes:
+    """Like `encode`, but without the secrets of a record that is not part of the history."""
+    if isinstance(record, Note | Phase | FaultEvent) and may_have_secret(record):
+        names = ("text", "data", "reason", "proof", "error")
+        fields = {
+            name: mask_value(getattr(record, name)) for name in names if hasattr(record, name)
+        }
+        if isinstance(record, FaultEvent):
+            fields["resolved"] = conceal(record.resolved)
+        record = structs.replace(record, **fields)
+    return encode(record)
+
+
 def append_to_finished(path: Path, record: Record) -> None:
     """Append a record to a journal that was closed, atomically.
 
@@ -213,7 +230,7 @@ def append_to_finished(path: Path, record: Record) -> None:
     try:
         with path.open("r+b", buffering=0) as file:
             end = file.seek(0, os.SEEK_END)
-            frame = encode(record)
+            frame = encode_masked(record)
             try:
                 reserve_space(file.fileno(), end, len(frame))
                 file.write(frame)
@@ -234,7 +251,7 @@ class MemoryJournal:
 
     def append(self, record: Record) -> int:
         """Append a record and return its index. Raises: ValueError for one that is too large."""
-        return self.append_frame(encode(record), type(record))
+        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         """Append a record encoded by `encode`, and return its index."""

@@ -13,6 +13,7 @@ import msgspec
 from splitbrain.core.errors import UsageError
 from splitbrain.core.script import SourceLine
 from splitbrain.store.reading import read_regular
+from splitbrain.util.masking import mask_struct
 
 TESTS = "tests.jsonl"
 LIMIT_BYTES = 256 * 1024 * 1024
@@ -59,7 +60,7 @@ class RecordedTest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 def append_test(run: Path, test: RecordedTest) -> None:
     """Store a test with its run, in place of an earlier record of that test. Raises: OSError."""
     with (run / TESTS).open("ab") as file:
-        file.write(msgspec.json.encode(test) + b"\n")
+        file.write(msgspec.json.encode(mask_struct(test)) + b"\n")
 
 
 def read_tests(run: Path) -> list[RecordedTest]:

@@ -20,6 +20,7 @@ from splitbrain.core.names import file_name
 from splitbrain.store.reading import open_regular, readable, require_no_links
 from splitbrain.store.run_directory import is_run, store_errors
 from splitbrain.store.unpacking import copy_sparsely
+from splitbrain.util.private_folder import make_private_folder
 
 UNPACKED = "unpacked"
 """The folder of a store that holds the runs from archives."""
@@ -103,10 +104,10 @@ def _require_one_run(archive: zipfile.ZipFile, path: Path) -> PurePosixPath:
 
 def _extract(archive: zipfile.ZipFile, folder: PurePosixPath, run: Path) -> None:
     """Write the files below a folder of the archive. The run appears only when it is complete."""
-    run.parent.mkdir(parents=True, exist_ok=True)
+    make_private_folder(run.parent)
     with tempfile.TemporaryDirectory(prefix=".", dir=run.parent) as temporary:
         unfinished = Path(temporary, "run")
-        unfinished.mkdir()
+        make_private_folder(unfinished)
         for member in archive.infolist():
             name = PurePosixPath(member.filename)
             if folder not in name.parents or ".." in name.parts or member.is_dir():

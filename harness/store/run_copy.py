@@ -4,15 +4,20 @@ import os
 import shutil
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
+from splitbrain.core.value import Value
+from splitbrain.store.concealed import reveal
 from splitbrain.store.page_command import correct_page_command
+from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, store_errors
 from splitbrain.store.seal import SEAL, is_sealed, seal
+from splitbrain.util.private_folder import make_private_folder
 
 SUMMARY = ("plan.json", "result.json")
+_INPUTS = ("plan.json", "schedule.json", "resolved.json")
 _BLOCK_BYTES = 1 << 16
 """The size of the blocks in which `SparseFile` looks for zeros; see also `unpacking.unpack`."""
 
@@ -37,7 +42,8 @@ def link_run(run: Path, store: Path) -> Path:
     if target.exists():
         return target
 
-    shutil.copytree(run, target, symlinks=True, copy_function=_link_or_copy)
+    make_private_folder(target)
+    shutil.copytree(run, target, symlinks=True, copy_function=_link_or_copy, dirs_exist_ok=True)
     # The run's HTML page shows a replay command, which still has the old path.
     correct_page_command(target)
     if is_sealed(run):
@@ -94,6 +100,8 @@ class RunCopy:
     files: Mapping[str, SparseFile]
     modes: Mapping[str, int]
     """The permissions of files and folders, each folder before its content."""
+    inputs: Mapping[str, Value] = field(default_factory=dict)
+    """The content of the files with secrets, which only the key of this machine reveals."""
 
     @classmethod
     def of(cls, path: Path) -> RunCopy:
@@ -106,7 +114,9 @@ class RunCopy:
                 files[name] = SparseFile.of(entry)
             if name in files or entry.is_dir():
                 modes[name] = entry.stat().st_mode & 0o777
-        return cls("/".join(path.parts[-2:]), files, modes)
+        stored = {name: read_json_file(path / name) for name in _INPUTS if name in files}
+        inputs = {name: shown for name, it in stored.items() if (shown := reveal(it)) != it}
+        return cls("/".join(path.parts[-2:]), files, modes, inputs)
 
     def write_to(self, store: Path) -> Path:
         """Write the run into a store, as its latest one, and return its directory.
@@ -115,19 +125,21 @@ class RunCopy:
         """
         run = RunDirectory(store / self.relative_path)
         with store_errors(store):
-            run.path.mkdir(parents=True)
-            # The new directory shows what this user's umask allows.
-            allowed = run.path.stat().st_mode & 0o777
-            for name, mode in self.modes.items():
+            make_private_folder(run.path, exist_ok=False)
+            for name in self.modes:
                 if name not in self.files:
-                    (run.path / name).mkdir(mode=mode)
+                    make_private_folder(run.path / name)
 
         for name, content in self.files.items():
             with run.writing(name) as file:
                 with suppress(PermissionError):  # the file system has no permissions
+                    # The new file shows what this user's umask allows.
+                    allowed = os.fstat(file.fileno()).st_mode | 0o100
                     os.fchmod(file.fileno(), self.modes[name] & allowed)
                 content.write_to(file)
 
+        for name, value in self.inputs.items():
+            run.write_concealed(name, value)
         correct_page_command(run.path)
         seal(run.path)
         run.begin()  # points the store's `latest` at this run

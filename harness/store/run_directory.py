@@ -34,6 +34,7 @@ from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
 from splitbrain.service import legacy
+from splitbrain.store.concealed import conceal, require_revealed, reveal
 from splitbrain.store.dump_file import DUMPS, encode_dumps, long_dumps
 from splitbrain.store.expected_files import SIZES, changed_files, evidence_sizes
 from splitbrain.store.history_cache import read_columns, write_columns
@@ -58,6 +59,8 @@ from splitbrain.store.reading import (
 from splitbrain.store.seal import seal
 from splitbrain.store.trace_file import path_of, read_trace, write_trace
 from splitbrain.util.linux import reserve_space
+from splitbrain.util.masking import add_names, learn_environment, mask_value
+from splitbrain.util.private_folder import make_private_folder
 
 COVERAGE = "coverage.json"
 """The behaviours that a run showed, and the goals that it reached."""
@@ -68,6 +71,7 @@ RESERVE_BYTES = 64 * 1024
 """Space reserved during a run: enough to write its result on a full disk."""
 TRACE_LIMIT_BYTES = 256 * 1024 * 1024
 
+_FIELDS_WITH_STEPS = ("schedule", "resolved", "scenarios", "script", "upgrade_to")
 _UNSUITABLE_PATH = frozenset(
     {
         *(errno.EACCES, errno.EEXIST, errno.EISDIR, errno.ELOOP, errno.ENAMETOOLONG),
@@ -128,11 +132,18 @@ class RunDirectory:
 
     def write_plan(self, plan: Plan) -> None:
         """Write the plan that repeats the run, and mark the run as made here."""
-        self.write_json("plan.json", plan_to_value(plan))
+        self.write_concealed("plan.json", plan_to_value(plan))
         seal(self.path)
 
     def write_json(self, name: str, value: Value) -> None:
-        """Write a value as JSON, atomically."""
+        """Write a value as JSON, atomically, with its secrets masked."""
+        self._write_json(name, mask_value(value))
+
+    def write_concealed(self, name: str, value: Value) -> None:
+        """Like `write_json`, for a plan or its faults, whose secrets a replay gets back."""
+        self._write_json(name, conceal(value))
+
+    def _write_json(self, name: str, value: Value) -> None:
         text = msgspec.json.format(msgspec.json.encode(value), indent=2)
         self.write(name, text + b"\n")
 
@@ -146,7 +157,7 @@ class RunDirectory:
         """Open a new file, which gets its name when it is complete."""
         target = self.path / name
         with _write_errors(target):
-            target.parent.mkdir(parents=True, exist_ok=True)
+            make_private_folder(target.parent)
             temporary = target.with_name(f".{target.name}.{secrets.token_hex(4)}")
             try:
                 with temporary.open("wb") as file:
@@ -198,7 +209,7 @@ class RunDirectory:
 
         Raises: StoreError when there is no reserved space, or the value needs more.
         """
-        data = msgspec.json.encode(value) + b"\n"
+        data = msgspec.json.encode(mask_value(value)) + b"\n"
         reserve = self.path / RESERVE
         with _write_errors(self.path / name), reserve.open("r+b") as file:
             if len(data) > RESERVE_BYTES:
@@ -268,6 +279,8 @@ class MemoryRun:
 
     def write_json(self, name: str, value: Value) -> None: ...
 
+    def write_concealed(self, name: str, value: Value) -> None: ...
+
     def keep_log(self, node: str, daemon: str, pieces: Iterable[bytes]) -> Log:
         """Return a log in memory, whose end is cut off if it is long."""
         data = bytearray()
@@ -313,11 +326,11 @@ def create_run(store: Path, plan: Plan) -> RunDirectory:
 
 def _make_new_folder(family: Path) -> Path:
     """Two runs of one second may draw the same name, and then the later one draws again."""
-    family.mkdir(parents=True, exist_ok=True)
+    make_private_folder(family)
     while True:
         path = family / f"{now_for_names()}-{secrets.token_hex(2)}"
         with suppress(FileExistsError):
-            path.mkdir()
+            make_private_folder(path, exist_ok=False)
             return path
 
 
@@ -328,7 +341,7 @@ def require_store(store: Path, plan: Plan) -> None:
     """
     family = family_of(store, plan)
     with store_errors(store):
-        family.mkdir(parents=True, exist_ok=True)
+        make_private_folder(family)
         trial = family / f".trial.{secrets.token_hex(4)}"
         trial.touch()
         trial.unlink()
@@ -444,7 +457,7 @@ def load_run(path: Path) -> StoredRun:
     facts = _read_json(path / "facts.json")
     # `long_dumps` returns a large file's dumps still encoded, and None for a small file.
     dumps = long_dumps(path) or _read_json(path / DUMPS)
-    schedule = _read_as(path / "schedule.json", Schedule.from_value)
+    schedule = _read_as(path / "schedule.json", lambda it: Schedule.from_value(reveal(it)))
 
     # None means that the logs are missing, and () that there were none. A run that reached its
     # "collect" phase and found no logs has no folder for them, and must get (). Runs of releases
@@ -501,7 +514,7 @@ def resolved_of(evidence: Evidence) -> tuple[ResolvedFault, ...]:
     seen: dict[str, ResolvedFault] = {}
     for _, event in evidence.faults or ():
         if isinstance(event, FaultEvent) and event.resolved is not None:
-            seen[event.fault] = ResolvedFault.from_value(event.resolved)
+            seen[event.fault] = ResolvedFault.from_value(reveal(event.resolved))
     return tuple(seen.values())
 
 
@@ -521,7 +534,7 @@ def read_resolved(path: Path) -> tuple[ResolvedFault, ...]:
     if not isinstance(value, list):
         raise UsageError(f"{path} is not a list of resolved faults")
     with named(path):
-        return tuple(ResolvedFault.from_value(item) for item in value)
+        return tuple(ResolvedFault.from_value(reveal(item)) for item in value)
 
 
 def is_stored_schedule(path: Path) -> bool:
@@ -544,7 +557,7 @@ def read_schedule(path: Path, *, time_limit_s: float | None = None) -> Schedule:
             require_no_links(path)
     value = read_json_file(file)
     with named(file):
-        schedule = Schedule.from_value(value)
+        schedule = Schedule.from_value(reveal(value))
         if time_limit_s is not None:
             require_startable(schedule, time_limit_s)
     return schedule
@@ -623,6 +636,21 @@ def plan_to_value(plan: Plan) -> Value:
     return {field.name: _to_value(getattr(plan, field.name)) for field in dataclasses.fields(plan)}
 
 
+def learn_plan(plan: Plan) -> None:
+    """Have the secrets of a plan masked from now on. Raises: UsageError if it lacks some."""
+    names = (plan.system, plan.workload, plan.cluster, plan.test.partition("[")[0])
+    add_names((*names, *plan.nemeses, *plan.checkers))
+    learn_environment()
+    require_revealed(
+        {
+            "options": dict(plan.options),
+            "parameters": dict(plan.parameters),
+            "cluster_options": dict(plan.cluster_options),
+            **{name: _to_value(getattr(plan, name)) for name in _FIELDS_WITH_STEPS},
+        }
+    )
+
+
 def _to_value(item: object) -> Value:
     if isinstance(item, (Schedule, ResolvedFault, PlannedOperation)):
         return item.to_value()
@@ -636,6 +664,7 @@ def plan_from_value(value: Value) -> Plan:
 
     Raises: UsageError when it is something else.
     """
+    value = reveal(value)
     if not isinstance(value, dict):
         raise UsageError("this is not the plan of a run: it is not an object")
     schedule = value.get("schedule")

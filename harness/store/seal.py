@@ -19,14 +19,14 @@ _PLAN = "plan.json"
 def seal(run: Path) -> None:
     """Mark a run directory as made here; do nothing if this user cannot store a secret."""
     with contextlib.suppress(OSError):
-        (run / SEAL).write_text(_compute_seal(run, _secret()), encoding="ascii")
+        (run / SEAL).write_text(_compute_seal(run, read_user_secret()), encoding="ascii")
 
 
 def is_sealed(run: Path) -> bool:
     """Return whether this user made this run, at its present path."""
     try:
         stored_seal = (run / SEAL).read_bytes()
-        return hmac.compare_digest(stored_seal, _compute_seal(run, _secret()).encode())
+        return hmac.compare_digest(stored_seal, _compute_seal(run, read_user_secret()).encode())
     except OSError:
         return False
 
@@ -41,7 +41,7 @@ def _compute_seal(run: Path, secret: bytes) -> str:
     return hmac.new(secret, location + b"\0" + (run / _PLAN).read_bytes(), "sha256").hexdigest()
 
 
-def _secret() -> bytes:
+def read_user_secret() -> bytes:
     """Read this user's secret; create it on first use. Raises: OSError."""
     import platformdirs  # noqa: PLC0415 - slow to import
 

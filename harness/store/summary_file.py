@@ -24,6 +24,7 @@ from splitbrain.coverage.code_summary import CodeSummary
 from splitbrain.coverage.summary import CoverageSummary, Tested
 from splitbrain.store.reading import read_json_file
 from splitbrain.store.run_directory import RunDirectory, family_of, now_for_names, plan_to_value
+from splitbrain.util.masking import mask_value
 
 NO_FAULTS = "faults were wanted, and none took hold"
 FAILED_FAST = "something failed"
@@ -141,7 +142,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 
     def to_value(self) -> Value:
         value: Value = msgspec.json.decode(msgspec.json.encode(self))
-        return value
+        return mask_value(value)
 
 
 class CampaignSummary(Summary, frozen=True, kw_only=True):
@@ -308,5 +309,5 @@ class SummaryFile:
         name = f"seeds-{now_for_names()}-{secrets.token_hex(2)}.json"
         file = self.path or self._family / name
         value: dict[str, Value] = {"plan": plan_to_value(self._plan), "summary": summary.to_value()}
-        RunDirectory(file.parent).write_json(file.name, value)
+        RunDirectory(file.parent).write_concealed(file.name, value)
         self.path = file

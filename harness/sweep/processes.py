@@ -27,6 +27,7 @@ from splitbrain.parallel.forking import ForkServer
 from splitbrain.store.sweep_file import Outcome, Try
 from splitbrain.sweep.server import JOB, OUTPUT, TESTIMONY
 from splitbrain.sweep.witness import Job, Testimony
+from splitbrain.util.masking import mask_bytes
 
 _LONGEST_RUN = 10
 """In units of a job's patience. The process notices a hang itself, unless it is stuck in C."""
@@ -108,6 +109,8 @@ class Processes:
             (folder / JOB).unlink()
             if server is not self._forking:
                 server.close()
+            with suppress(FileNotFoundError):
+                (folder / OUTPUT).write_bytes(mask_bytes((folder / OUTPUT).read_bytes()))
 
         if not (folder / TESTIMONY).exists():
             return _fail(folder, Outcome.FAILED, "the test's process has crashed, or was stuck")

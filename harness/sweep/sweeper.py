@@ -16,7 +16,8 @@ from typing import Any, Protocol
 import msgspec
 from msgspec import structs
 
-from splitbrain.findings.accepted import AcceptedFinding
+from splitbrain.cluster.message_secrets import is_named_by_secret
+from splitbrain.findings.accepted import AcceptedFinding, matches_trial
 from splitbrain.report.page.sweep_page import render_sweep_page
 from splitbrain.store.sweep_file import SWEEP_FILE, Outcome, Point, Sweep, Trial, Try
 from splitbrain.sweep.kind import PointKind, Probe
@@ -27,10 +28,15 @@ from splitbrain.sweep.repeats import TrialQueue, add_up
 from splitbrain.sweep.selection import Selection
 from splitbrain.sweep.windows import list_findings
 from splitbrain.sweep.witness import Job, Testimony
+from splitbrain.util.masking import mask_struct
+from splitbrain.util.private_folder import hand_over
 
 _LEAST_PATIENCE_S = 120.0
 _PATIENCE_IN_PLAIN_RUNS = 5
 _HOPELESS_TRIALS = 3
+_SECRET_NAME = "names a point by a password, and no point has such a name any more"
+_ACCEPT_AGAIN = "delete it from its file, accept the finding again, and change the password"
+_SELECT_AGAIN = "remove that word or take the name from a whole sweep, and change the password"
 _JUDGED = (Outcome.SURVIVED, Outcome.GAVE_UP, Outcome.SECOND_ATTEMPT, Outcome.FAILED, Outcome.FLAKY)
 
 
@@ -99,11 +105,14 @@ class Sweeper:
         problem = self._record_and_try()
         if self._listener.is_interrupted():
             problem = "the sweep was interrupted"
-        sweep = self._describe(problem or self._find_problem())
+        sweep = mask_struct(self._describe(problem or self._find_problem()))
 
         folder = self._request.folder
         (folder / SWEEP_FILE).write_bytes(msgspec.json.encode(sweep))
         (folder / "report.html").write_text(render_sweep_page(sweep), "utf-8", "replace")
+        # Until now, the processes of tries have required folders of their own user.
+        for path in (*folder.glob("*/"), *folder.glob("*/*/")):
+            hand_over(path)
         return sweep
 
     def _record_and_try(self) -> str | None:
@@ -131,9 +140,11 @@ class Sweeper:
                     with ExitStack() as kinds:
                         for kind in self._kinds:
                             kinds.callback(kind.close)
-                        self._try_all(processes, baseline)
+                        trial_kinds = self._plan_trials(baseline)
+                        if (problem := self._check_names()) is None:
+                            self._try_all(processes, baseline, trial_kinds)
                     shutil.rmtree(recordings, ignore_errors=True)
-                    return None
+                    return problem
                 failure = baseline
         assert failure is not None
         return (
@@ -188,9 +199,7 @@ class Sweeper:
         self._not_swept += baseline.not_swept
         return kinds
 
-    def _try_all(self, processes: Processes, baseline: Baseline) -> None:
-        kinds = self._plan_trials(baseline)
-
+    def _try_all(self, processes: Processes, baseline: Baseline, kinds: list[PointKind]) -> None:
         make_folder = partial(self._make_folder, self._request.folder / "tries")
         make_command = self._request.make_command
 
@@ -227,6 +236,20 @@ class Sweeper:
                 self._listener.show(sweep)
         for index in queue.list_open():
             self._conclude(index)
+
+    def _check_names(self) -> str | None:
+        """Warn of accepted trials with a secret in their name. Return a problem for chosen ones."""
+        request = self._request
+        for entry in request.accepted:
+            is_of_test = matches_trial(entry.system, request.test)
+            if is_of_test and any(map(is_named_by_secret, entry.signatures)):
+                self._warnings.append(
+                    f"an accepted finding of this test {_SECRET_NAME}: {_ACCEPT_AGAIN}"
+                )
+        if any(map(is_named_by_secret, request.selection.patterns)):
+            self._points, self._trials = [], []
+            return f"the mark or --splitbrain-sweep {_SECRET_NAME}: {_SELECT_AGAIN}"
+        return None
 
     def _is_hopeless(self, sweep: Sweep) -> bool:
         """Return whether the first trials were all unknown, as when faults cannot work here."""

@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 SUFFIXES = frozenset({".py", ".go", ".c", ".sh"})
@@ -27,6 +28,13 @@ def sources_hash(package: Path | None = None) -> str:
         digest.update(f"\n{name} {len(data)}\n".encode())
         digest.update(data)
     return digest.hexdigest()
+
+
+@cache
+def is_in_sources(text: str) -> bool:
+    """Return whether the sources have a text anywhere."""
+    sought = text.encode()
+    return any(sought in path.read_bytes() for _, path in _sources(Path(__file__).parents[1]))
 
 
 def _sources(root: Path) -> Iterator[tuple[str, Path]]:

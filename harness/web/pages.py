@@ -16,6 +16,7 @@ from splitbrain.report.html import asset, html
 from splitbrain.report.operation_text import OUTCOME_WORDS
 from splitbrain.report.page.document import page
 from splitbrain.store.run_directory import plan_to_value
+from splitbrain.util.masking import mask_options
 from splitbrain.verdicts.check import show_path, watch_path
 
 VALUE_LIMIT = 200
@@ -81,7 +82,7 @@ def _plan(result: RunResult) -> Mapping[str, str]:
     assert isinstance(value, dict)
     return {
         name.replace("_", " "): UNICODE.value(item, VALUE_LIMIT)
-        for name, item in value.items()
+        for name, item in mask_options(value).items()
         if item not in (None, [], {})
     }
 

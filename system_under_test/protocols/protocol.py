@@ -32,6 +32,7 @@ from splitbrain.system_under_test.client.connected_client import Meaning, client
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 from splitbrain.system_under_test.client.every_node import ask_every_node, leading_nodes, silent
 from splitbrain.system_under_test.databases.shared.database import Database
+from splitbrain.util.masking import learn_secrets
 
 Port = Annotated[int, Meta(ge=1, le=65535)]
 ANSWER_LIMIT_S = 2.0
@@ -81,6 +82,7 @@ class KnownProtocol(Database):
     def __post_init__(self) -> None:
         super().__post_init__()
         self.password = self.password or os.environ.get("SPLITBRAIN_PASSWORD")
+        learn_secrets({"password": self.password})
 
         limit = self.max_value_bytes
         # A user's subclass may have other clients or tables, which need not store long values. So

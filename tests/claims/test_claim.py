@@ -121,12 +121,13 @@ def test_claim_has_no_password_and_can_be_checked(talkative, password, tmp_path)
     login = ["redis://:marlin%21@db", "host=db password=marlin2", "--token", "marlin3"]
     plan = replace(talkative, options={"size": 1, "login": login, "password": password})
     run, folder = execute(plan, store=tmp_path, monitor=NullMonitor()), tmp_path / "claim"
-    assert b"marlin" in (run.path / "journal").read_bytes()
+    assert b"cannot log in" in (run.path / "journal").read_bytes()
+    (run.path / "dumps.json").write_text('{"n1": "marlin2"}')  # the store keeps data as it is
     failure = Failure("linearizable", run.verdicts["linearizable"].anomalies[0].name)
     write_claim(claim_of(run, failure), folder)
     assert not [p.name for p in folder.rglob("*") if p.is_file() and b"marlin" in p.read_bytes()]
     again = check_path(folder / "run", CheckOptions())
-    assert {*str(again.plan.options["password"])} <= {"x", "9"}
+    assert again.plan.options == plan.options  # for its own user only
     assert again.plan.workload == "register"
     assert len(again.evidence.history) == len(run.evidence.history)
     assert failure.find_smallest_anomaly(again.verdicts)

@@ -6,10 +6,13 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain.core.errors import UsageError
+from splitbrain.core.findings import Trigger
+from splitbrain.findings.accepted import AcceptedFinding
 from splitbrain.store.sweep_file import Outcome, Point, Trial, Try
 from splitbrain.sweep import selection, sweeper, witness
 from splitbrain.sweep.kind import Probe, Survey
 from splitbrain.sweep.processes import Isolation
+from splitbrain.util.masking import add_secrets
 from splitbrain.util.polling import tries
 
 SURVIVED = Try(outcome=Outcome.SURVIVED)
@@ -98,6 +101,26 @@ def test_a_failure_is_repeated_at_once_and_only_its_first_try_keeps_files(sweep,
     assert finding.trials == ["cut@b"]
     assert [*tmp_path.glob("tries/*/output")] == [tmp_path / finding.failure.output]
     assert not (tmp_path / "recordings").exists()
+
+
+def test_a_mark_or_an_acceptance_with_a_password_is_explained_without_it(sweep, tmp_path):
+    add_secrets(["Walnut7-quay"])
+    kind, trial = Kind({"clients/n1/AUTH": FAILED}), "cut@clients/n1/AUTH.Walnut7.quay"
+    entry = AcceptedFinding(
+        name="a",
+        reason="known",
+        system="t.py::*",
+        anomalies=("sweep: timeout",),
+        triggers=(Trigger.ANY,),
+        signatures=(trial,),
+    )
+    assert "names a point by a password" in sweep(kind, trial).problem
+    assert not kind.tried
+    assert "Walnut7" not in (tmp_path / "sweep.json").read_text()
+
+    (warning,) = sweep(kind, accepted=[entry]).warnings
+    assert "accept the finding again" in warning
+    assert "Walnut7" not in (tmp_path / "sweep.json").read_text()
 
 
 def test_a_sweep_that_could_not_look_does_not_say_that_nothing_happens(sweep):

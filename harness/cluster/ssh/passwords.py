@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from splitbrain.core.errors import UsageError
+from splitbrain.util.masking import add_secrets
 
 
 def read_secret(variable: str | None, description: str, field: str) -> str:
@@ -27,6 +28,7 @@ def read_secret(variable: str | None, description: str, field: str) -> str:
     if not value:
         message = f"{description} is to be in the environment variable {variable}, which is not set"
         raise UsageError(message, advice=f"export {variable}")
+    add_secrets([value])
     return _require_one_line(value, description)
 
 

@@ -13,6 +13,7 @@ from splitbrain.core.plugin import is_harness_module
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value, require_value, type_names
 from splitbrain.plugins.tracebacks import BAD_REPLY, client_error_text, definition_location
+from splitbrain.util.masking import mask_text
 from splitbrain.values.translation import Translation
 
 ERROR_LIMIT = 1000
@@ -119,8 +120,9 @@ def describe_exception(error: BaseException) -> str:
 
 
 def one_line(text: object) -> str:
-    """Return a text that can be stored: of bounded length and without lone surrogates."""
-    return str(text)[:ERROR_LIMIT].encode("utf-8", "backslashreplace").decode()
+    """Return a text that can be stored: of bounded length, without secrets or lone surrogates."""
+    masked = mask_text(str(text)[: 2 * ERROR_LIMIT])
+    return masked[:ERROR_LIMIT].encode("utf-8", "backslashreplace").decode()
 
 
 def _make_error_record(invoke: int, reply: object, time_ns: int) -> Complete:

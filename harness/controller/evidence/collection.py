@@ -39,6 +39,7 @@ from splitbrain.core.value import Value
 from splitbrain.store.log_file import TEXT_LIMIT_BYTES, log_of
 from splitbrain.store.run_directory import TRACE_LIMIT_BYTES
 from splitbrain.util.log_encodings import without_utf_16
+from splitbrain.util.masking import mask_pieces
 from splitbrain.values.translation import dumps_with_numbers, with_numbers
 
 _NO_LOGIN = "splitbrain logs in to attached hosts only if their inventory allows `faults`"
@@ -257,7 +258,7 @@ class Collector:
         A long log is streamed into the store. A short one stays in memory for now, so that checkers
         can read it even if the disk of the store is full.
         """
-        pieces = self._read_log_pieces(node, name, path)
+        pieces = mask_pieces(self._read_log_pieces(node, name, path))
         data = b""
         for piece in pieces:
             data += piece

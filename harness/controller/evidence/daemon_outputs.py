@@ -12,8 +12,6 @@ from splitbrain.core.system import DaemonSpec
 
 _TIMES_SUFFIX = ".times"
 """Ends the name of the file in which `cluster/agent/output_times.py` notes the growth."""
-_SECRET_NAME = re.compile(r"(?i)pass|secret|token|credential|key$")
-_LOGIN_IN_URL = re.compile(r"(?<=://)([^/:@\s]*):[^/\s]*@")
 _NOTE = re.compile(rb"^(\d{1,19}) (\d{1,19}) (\d{1,19})\n", re.MULTILINE)
 
 
@@ -25,11 +23,8 @@ def describe_daemons(
         DaemonOutput(
             node=node,
             daemon=spec.name,
-            argv=tuple(map(_hide_login, spec.argv)),
-            env={
-                name: "…" if _SECRET_NAME.search(name) else _hide_login(value)
-                for name, value in spec.env.items()
-            },
+            argv=tuple(map(str, spec.argv)),
+            env={name: str(value) for name, value in spec.env.items()},
             growth=_fetch_growth(cluster, node, spec),
         )
         for spec in specs
@@ -62,7 +57,3 @@ def _fetch_growth(cluster: Cluster, node: str, spec: DaemonSpec) -> tuple[Growth
             if len(output) < PIECE_BYTES:
                 return tuple(count_lines(output, notes))
     return ()
-
-
-def _hide_login(text: object) -> str:
-    return _LOGIN_IN_URL.sub(r"\1:…@", str(text))

@@ -8,6 +8,7 @@ import msgspec
 from splitbrain.core.value import Value
 from splitbrain.plugins.client_exceptions import FILE, ClientException
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.util.masking import mask_text
 
 
 @dataclass(slots=True)
@@ -23,4 +24,4 @@ class TracebackFile:
         if isinstance(self.run, RunDirectory):
             # The journal reports a full disk.
             with suppress(OSError), (self.run.path / FILE).open("a", encoding="utf-8") as file:
-                file.write(f"== {exception.kind}\n{exception.traceback}\n")
+                file.write(mask_text(f"== {exception.kind}\n{exception.traceback}\n"))

@@ -83,7 +83,7 @@ class FaultSelection:
 
     def store_schedule(self, schedule: Schedule) -> None:
         self.schedule = schedule
-        self._run.directory.write_json("schedule.json", schedule.to_value())
+        self._run.directory.write_concealed("schedule.json", schedule.to_value())
 
     def get_fixed_faults(self) -> Schedule:
         """Return the faults that are known before the load. More may be added during it."""

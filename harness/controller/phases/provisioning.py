@@ -22,6 +22,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Activity
 from splitbrain.core.system import needed_packages
+from splitbrain.util.masking import add_names, learn_secrets
 from splitbrain.util.plurals import count_text
 
 STEP_GRACE_S = 3.0
@@ -47,6 +48,7 @@ class Provisioning:
         if running_daemons is None:
             self._start_system()
         else:
+            _learn_secrets(running_daemons)
             self.run.specs = running_daemons
             self._prepare_nodes(running_daemons)
 
@@ -83,6 +85,7 @@ class Provisioning:
         # returns the daemons to start on each node.
         specs = self._run_step(lambda: run.timing.deploy(run.experiment), grace_s=STEP_GRACE_S)
         run.control.raise_if_stopped()
+        _learn_secrets(specs)
         specs = apply_test_setup(run, specs)
         self._prepare_nodes(specs)
         self.watches.files.begin(specs)
@@ -134,3 +137,11 @@ class Provisioning:
         if interrupt is None:
             return step()
         return self.run.control.run_interruptibly(step, interrupt, grace_s=grace_s)
+
+
+def _learn_secrets(specs: Specs) -> None:
+    """Have the secrets in the daemons' arguments and variables masked wherever they turn up."""
+    for node, daemons in specs.items():
+        for spec in daemons:
+            add_names(map(str, (node, spec.name, *spec.argv[:1], *spec.data_dirs, *spec.logs)))
+            learn_secrets([spec.argv, spec.env])

@@ -31,6 +31,7 @@ from splitbrain.plugins.debug_clock import DEBUG_CLOCK
 from splitbrain.service.record import FinalRecord
 from splitbrain.store.journal_file import Journal
 from splitbrain.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.util.masking import mask_value
 
 logger = logging.getLogger(__name__)
 
@@ -162,7 +163,7 @@ class RunState:
 
     def store_facts(self, measured: Mapping[str, Value]) -> None:
         """Add these measurements, and store all facts right away, since the controller may die."""
-        self.measured_facts |= measured
+        self.measured_facts |= mask_value(measured)
         self.directory.write_json("facts.json", self.collect_facts())
 
     def store_fact(self, name: str, value: Value) -> None:

@@ -9,13 +9,14 @@ from pathlib import Path
 from splitbrain.core.crash_states import IMAGE_FOLDER, NodeImage, StoredFile, unpack
 from splitbrain.core.names import file_name
 from splitbrain.store.run_directory import store_errors
+from splitbrain.util.private_folder import make_private_folder
 
 
 def write_archives(images: Mapping[str, NodeImage], run: Path) -> None:
     """Write NODE.tar.gz for each node. Its paths are those on the node, without the first slash."""
     folder = run / IMAGE_FOLDER
     with store_errors(run):
-        folder.mkdir(mode=0o700, exist_ok=True)  # few users may read the originals
+        make_private_folder(folder)  # few users may read the originals
         for node, image in images.items():
             with tarfile.open(folder / f"{file_name(node)}.tar.gz", "w:gz", compresslevel=1) as tar:
                 for file in image.files:

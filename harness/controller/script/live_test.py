@@ -18,6 +18,8 @@ from splitbrain.controller.script.channel import Channel
 from splitbrain.core.operating import SpecChanges
 from splitbrain.core.script import Answer, Call, ClusterDescription
 from splitbrain.core.spec_changes import encode_spec
+from splitbrain.store.concealed import learn_inputs
+from splitbrain.util.masking import get_secrets
 from splitbrain.util.own_folder import OwnFolder
 
 SOCKET = "socket"
@@ -51,7 +53,7 @@ class LiveTest:
         return msgspec.json.decode(message, type=SpecChanges)
 
     def begin(self, cluster: ClusterDescription) -> None:
-        self._connect().send(cluster)
+        self._connect().send(msgspec.structs.replace(cluster, secrets=tuple(get_secrets())))
 
     def next_call(self, timeout_s: float | None) -> Call | None:
         self.is_awaiting_call = timeout_s != 0
@@ -59,7 +61,11 @@ class LiveTest:
             message = self._connect().receive(timeout_s)
         finally:
             self.is_awaiting_call = False
-        return None if message is None else msgspec.json.decode(message, type=Call)
+        if message is None:
+            return None
+        call = msgspec.json.decode(message, type=Call)
+        learn_inputs(msgspec.to_builtins(call.step))
+        return call
 
     def answer(self, answer: Answer) -> None:
         self._connect().send(answer)

@@ -44,6 +44,8 @@ from splitbrain.pytest_plugin.guards import defer_guards, raise_guard
 from splitbrain.pytest_plugin.own_output import SIMULATED_TIMES_S
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.thread_count import ThreadCount
+from splitbrain.store.concealed import learn_inputs
+from splitbrain.util.masking import add_secrets
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
@@ -177,6 +179,7 @@ class Connection:
         if idle_configure is not None:  # as a remark, this guard does not end the run's start
             self._ask(Remark(idle_configure), find_calling_line())
         description = msgspec.json.decode(message, type=ClusterDescription)
+        add_secrets(description.secrets)
         self._simulated_run = description.run_path if description.network is None else None
         return description
 
@@ -216,7 +219,9 @@ class Connection:
 
         self.take_postponed_steps()
         self._announce_drivers(line)
-        answer = self._ask(_validate(step), line or find_calling_line(), unrepeatable)
+        valid_step = _validate(step)
+        learn_inputs(msgspec.to_builtins(valid_step))
+        answer = self._ask(valid_step, line or find_calling_line(), unrepeatable)
         if self.addresses is not None:
             self.addresses.follow_step(step)
         if isinstance(step, AwaitFault | Heal):

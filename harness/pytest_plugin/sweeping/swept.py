@@ -36,6 +36,7 @@ from splitbrain.store.sweep_file import SWEEPS, Sweep
 from splitbrain.sweep.processes import Isolation, Session
 from splitbrain.sweep.selection import Selection
 from splitbrain.sweep.sweeper import Sweeper, SweepRequest
+from splitbrain.util.private_folder import hand_over, make_private_folder
 from splitbrain.util.signals import collected_interrupts
 
 _ISOLATIONS = {"embedded": tuple(Isolation), "vagrant": (Isolation.TURNS,)}
@@ -107,10 +108,10 @@ def _make_request(
     if kind == "vagrant":
         _release_hosts(runners)
     parent = choose_index_store(config) / SWEEPS
-    parent.mkdir(parents=True, exist_ok=True)
+    make_private_folder(parent)
     name = re.sub(r"\W+", "-", item.name, flags=re.ASCII).strip("-")[:60]
     folder = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=parent))
-    folder.chmod(parent.stat().st_mode & 0o775)
+    hand_over(folder)
 
     return SweepRequest(
         test=item.nodeid,

@@ -20,6 +20,7 @@ from splitbrain.core.journal import (
 )
 from splitbrain.core.run import Plan, Progress
 from splitbrain.core.value import Value, quoted, quoted_value
+from splitbrain.util.masking import mask_text
 
 VALUE_SHOWN = 200
 LINE_SHOWN = 2000
@@ -28,7 +29,7 @@ LINE_SHOWN = 2000
 def print_lines(*lines: str) -> None:
     """Write to standard error, with control characters escaped; a closed pipe is ignored."""
     with suppress(OSError):
-        sys.stderr.write("".join(f"{quoted(line, LINE_SHOWN)}\n" for line in lines))
+        sys.stderr.write("".join(f"{quoted(mask_text(line), LINE_SHOWN)}\n" for line in lines))
         sys.stderr.flush()
 
 

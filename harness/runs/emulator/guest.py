@@ -207,7 +207,9 @@ def _perform(request: GuestRequest, cluster: Embedded, reporter: _Reporter) -> R
 def _send_outcome(outcome: RunOutcome, reporter: _Reporter) -> None:
     run = RunDirectory(_RUN)
     run.write_evidence(replace(outcome.evidence, history=None))
-    run.write_json("resolved.json", [fault.to_value() for fault in resolved_of(outcome.evidence)])
+    run.write_concealed(
+        "resolved.json", [fault.to_value() for fault in resolved_of(outcome.evidence)]
+    )
     paths = (path for path in sorted(_RUN.rglob("*")) if path.is_file())
     files = {path.relative_to(_RUN).as_posix(): path.read_bytes() for path in paths}
     reporter.send(FILES_FRAME, zlib.compress(msgspec.msgpack.encode(files), level=1))

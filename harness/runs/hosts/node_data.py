@@ -4,11 +4,9 @@ Each node runs the shell script `_PACK`, which sends a compressed tar archive an
 size limit. The controller unpacks as much of it as has arrived.
 """
 
-import contextlib
 import gzip
 import io
 import math
-import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -20,6 +18,7 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.names import file_name
 from splitbrain.store.unpacking import unpack
+from splitbrain.util.private_folder import make_private_folder
 
 DATA = "data"
 _MB = 1 << 20
@@ -78,7 +77,7 @@ def copy_node_data(
                 without_paths.add(node)
             packed = _fetch_archive(cluster, node, paths, limit_bytes, age_s)
             # Keep the copies private, since few users may read the originals.
-            folder.mkdir(mode=0o700, exist_ok=True)
+            make_private_folder(folder)
             # Decompress with GzipFile, which unlike tarfile does so in small pieces. A tiny archive
             # can expand greatly, for example if a data file consists of 64 MB of zeros.
             stream = gzip.GzipFile(fileobj=io.BytesIO(packed))
@@ -94,9 +93,6 @@ def copy_node_data(
         return size
 
     total_bytes = sum(on_nodes(cluster.topology.nodes, copy).values())
-    # Under sudo, hand the private folder to the user who called sudo, so that they can read it.
-    with contextlib.suppress(KeyError, ValueError, OSError):
-        os.lchown(folder, int(os.environ["SUDO_UID"]), -1)
 
     lines = []
     if total_bytes > 0:

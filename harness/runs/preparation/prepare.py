@@ -88,6 +88,7 @@ from splitbrain.runs.preparation.vocabulary import (
     select_supported_operations,
 )
 from splitbrain.service import legacy
+from splitbrain.store.run_directory import learn_plan
 from splitbrain.values import sizes
 from splitbrain.verdicts.checked_level import with_level
 from splitbrain.workloads.derived import KeyRenaming, NewKeys, Replayed
@@ -163,6 +164,7 @@ def prepare(plan: Plan) -> Prepared:
 
     Raises: UsageError or ContractError for the first name or number that cannot be used.
     """
+    learn_plan(plan)
     _require_limits(plan)
     with with_timeout(plan.plugin_timeout_s):
         _require_planted(plan)
