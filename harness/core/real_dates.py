@@ -24,5 +24,5 @@ def using_real_dates() -> Iterator[None]:
 
 def _find_subclass(parent: type, name: str) -> type:
     """Return the oldest subclass that the module `datetime` has defined under a name."""
-    subclasses = type.__subclasses__(parent)
+    subclasses: list[type] = type.__subclasses__(parent)
     return next(it for it in subclasses if it.__name__ == name and it.__module__ == "datetime")
