@@ -38,7 +38,6 @@ from splitbrain.core.columns import (
     Column,
     IntegerColumn,
     Integers,
-    build_blank_coded_column,
     build_column,
     order_by,
 )
@@ -149,7 +148,7 @@ class _Sightings:
         return cls(
             history=history,
             row=rows,
-            key=_number_keys(names),
+            key=number_values([names]).singles[0],
             names=names,
             value=value,
             value_rank=value_rank,
@@ -306,12 +305,6 @@ class _Sightings:
 
     def _shown(self, at: int) -> str:
         return shown(self.value.value(at))
-
-
-def _number_keys(names: Column) -> Integers:
-    """Return a small integer for each key, which only equal keys share."""
-    no_pairs = build_blank_coded_column(0)
-    return number_values(singles=(names,), pairs=no_pairs, initial=None).singles[0]
 
 
 def _parse_results(

@@ -32,7 +32,6 @@ from splitbrain.checkers.shared.shapes import SCALAR, SCALARS, WRITE, Shape
 from splitbrain.core.columns import (
     Booleans,
     Integers,
-    build_blank_coded_column,
     build_column,
     order_by,
 )
@@ -99,11 +98,7 @@ class Messages:
         # values (`singles`), all below `limit`, so a key and a value can be packed into one
         # integer. The "events" are all publishes, followed by all deliveries.
         values = build_column([value for item in results for value in item])
-        numbered = number_values(
-            [history.argument.take(publish_rows), values],
-            pairs=build_blank_coded_column(0),
-            initial=None,
-        )
+        numbered = number_values([history.argument.take(publish_rows), values])
         event_key = windows.key[np.concatenate([publish_rows, delivery_row])]
         key_and_value = np.concatenate(numbered.singles) + numbered.limit * event_key
         distinct_messages, event_message = np.unique(key_and_value, return_inverse=True)

@@ -13,7 +13,6 @@ from splitbrain.checkers.shared.findings import (
 )
 from splitbrain.checkers.shared.numbering import number_values
 from splitbrain.checkers.shared.phrases import Phrases, shown
-from splitbrain.core.columns import build_blank_coded_column
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Verdict
@@ -30,9 +29,7 @@ class UniqueIds(HistoryChecker):
 
     def judge(self, history: History, evidence: Evidence) -> Verdict:
         rows = np.flatnonzero(history.took_effect)
-        ids = number_values(
-            (history.result.take(rows),), build_blank_coded_column(0), None
-        ).singles[0]
+        ids = number_values((history.result.take(rows),)).singles[0]
 
         # Equal results have equal numbers, and null has 0.
         nulls = int((ids == 0).sum())

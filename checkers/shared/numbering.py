@@ -30,6 +30,7 @@ from splitbrain.core.columns import (
     IntegerColumn,
     Integers,
     RaggedColumn,
+    build_blank_coded_column,
 )
 from splitbrain.core.real_dates import using_real_dates
 from splitbrain.core.value import Value, canonical
@@ -84,14 +85,22 @@ class NumberedValues:
 
 
 def number_values(
-    singles: Sequence[Column], pairs: Column, initial: Value, *, empty: str | None = None
+    singles: Sequence[Column],
+    pairs: Column | None = None,
+    initial: Value = None,
+    *,
+    empty: str | None = None,
 ) -> NumberedValues:
-    """Number the values of these columns.
+    """Number the values of these columns, so that equal values get equal numbers.
+
+    pairs: the arguments of compare-and-sets, if there are any.
 
     initial: the value of a key that was never written. It gets a number even if no column has it.
 
     empty: the canonical text of a value that is to get the same number as null, if there is one.
     """
+    if pairs is None:
+        pairs = build_blank_coded_column(0)
     is_initial_integer = type(initial) is int and _INT64.min <= initial <= _INT64.max
     if empty is None and (initial is None or is_initial_integer):
         columns = _read_integer_columns(singles, pairs)

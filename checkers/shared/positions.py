@@ -16,7 +16,7 @@ from typing import Self
 import numpy as np
 
 from splitbrain.checkers.shared.numbering import number_values
-from splitbrain.core.columns import Booleans, Codes, Integers, build_blank_coded_column, order_by
+from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 from splitbrain.core.history import INFO_CODE, OPEN, History
 
 _SPARSE = 1 << 40
@@ -117,9 +117,7 @@ class KeyWindows:
         if key is None:
             # Give each distinct key a small number. `number_values` can handle several columns at
             # once, but only the column of keys is passed here.
-            key = number_values(
-                singles=(history.key,), pairs=build_blank_coded_column(0), initial=None
-            ).singles[0]
+            key = number_values([history.key]).singles[0]
         begun, ended = compute_positions(history)
         if not len(begun):
             return cls(key, begun, ended, span=_MARGINS)

@@ -33,7 +33,6 @@ from splitbrain.core.columns import (
     Integers,
     RaggedColumn,
     TransactionColumn,
-    build_blank_coded_column,
     mark_present_rows,
     order_by,
 )
@@ -194,12 +193,9 @@ def split_transactions(history: History, changes: Sequence[str] = APPEND) -> Acc
 
     are_lists = changes is APPEND
     numbering = _ElementNumbering(answered, requested, are_lists=are_lists)
-    # Number the keys of both groups together, so that equal keys get equal numbers. `number_values`
-    # also takes a column of pairs and an initial value, neither of which is needed for keys.
+    # Number the keys of both groups together, so that equal keys get equal numbers.
     numbered_keys = number_values(
-        [micro.column.key.take(micro.cells) for micro in (answered, requested)],
-        build_blank_coded_column(0),
-        None,
+        [micro.column.key.take(micro.cells) for micro in (answered, requested)]
     )
     answered_keys, requested_keys = numbered_keys.singles
 

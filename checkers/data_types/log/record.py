@@ -28,7 +28,6 @@ from splitbrain.core.columns import (
     Column,
     IntegerColumn,
     Integers,
-    build_blank_coded_column,
     build_column,
     narrow_to_int32,
 )
@@ -246,10 +245,7 @@ class Record:
         requested, has_requested = scale.positions(request_column)
 
         # Number sent and polled values together, so that equal values get equal numbers.
-        # `pairs` is for compare-and-sets, which logs do not have, so it gets an empty column.
-        numbered = number_values(
-            [history.argument, results.values], pairs=build_blank_coded_column(0), initial=None
-        )
+        numbered = number_values([history.argument, results.values])
         value, polled_values = numbered.singles  # one array for each of the two columns
 
         # Free these columns early, since they may have millions of values.

@@ -27,7 +27,6 @@ from splitbrain.core.columns import (
     Booleans,
     Column,
     Integers,
-    build_blank_coded_column,
     build_column,
 )
 from splitbrain.core.errors import CheckerError
@@ -96,12 +95,9 @@ class Record:
         row_of_drained, drained = _flatten_drains(history, np.flatnonzero(is_ok_removal & is_drain))
 
         # Give equal values the same number, whether they were enqueued or dequeued. Null gets 0.
-        # Queues have no pairs of values, so `pairs` is an empty column. `singles` then has one
-        # array of numbers for each of the three columns.
+        # `singles` has one array of numbers for each of the three columns.
         numbered = number_values(
-            [history.argument.take(enqueue_rows), history.result.take(dequeue_rows), drained],
-            pairs=build_blank_coded_column(0),
-            initial=None,
+            [history.argument.take(enqueue_rows), history.result.take(dequeue_rows), drained]
         )
         enqueued_value, *taken_parts = numbered.singles
         taken_value = np.concatenate(taken_parts)

@@ -29,7 +29,6 @@ from splitbrain.core.columns import (
     Integers,
     RaggedColumn,
     TransactionColumn,
-    build_blank_coded_column,
     build_column,
 )
 from splitbrain.core.history import History
@@ -316,11 +315,8 @@ def _number_elements(
         lengths = np.fromiter(map(len, lists), np.int64, len(lists))
         offsets = np.concatenate([np.zeros(1, np.int64), np.cumsum(lengths)])
         items = build_column([*itertools.chain.from_iterable(lists)])
-    # Number both columns together, so that equal elements get equal numbers. `number_values` also
-    # takes a column of pairs and an initial value. Sets have neither, so they are empty and None.
-    changed_numbers, read_numbers = number_values(
-        (arguments, items), build_blank_coded_column(0), None
-    ).singles
+    # Number both columns together, so that equal elements get equal numbers.
+    changed_numbers, read_numbers = number_values((arguments, items)).singles
     return offsets, changed_numbers, read_numbers
 
 

@@ -13,7 +13,6 @@ from splitbrain.checkers.shared.numbers import parse_number
 from splitbrain.core.columns import (
     Column,
     TransactionColumn,
-    build_blank_coded_column,
     iterate,
     mark_present_rows,
 )
@@ -145,9 +144,7 @@ def _is_counter(history: History) -> bool:
     adds = history.take(history.is_f("add"))
     # Give each distinct key and element a number, and look for a combination that occurs twice.
     # There are no compare-and-sets to number, so `pairs` is an empty column.
-    keys, elements = number_values(
-        (adds.key, adds.argument), pairs=build_blank_coded_column(0), initial=None
-    ).singles
+    keys, elements = number_values((adds.key, adds.argument)).singles
     return len(set(zip(keys.tolist(), elements.tolist(), strict=True))) < len(adds)
 
 
