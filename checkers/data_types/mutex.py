@@ -35,6 +35,7 @@ from splitbrain.checkers.shared.numbering import compact_integers
 from splitbrain.checkers.shared.numbers import parse_number, rank_numbers
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.positions import Clients, compute_positions, running_maximum
+from splitbrain.core.arrays import find_group_starts
 from splitbrain.core.columns import Booleans, Integers, order_by
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
@@ -180,8 +181,7 @@ class Holds:
         row = row[order_by((row, clients.number[row], key[row]))]  # by lock, client, row
         client = clients.number[row]
         row_is_acquire = is_acquire[row]
-        starts_group = np.ones(len(row), np.bool_)
-        starts_group[1:] = (np.diff(key[row]) != 0) | (np.diff(client) != 0)
+        starts_group = find_group_starts(key[row], client)
         ends_group = np.append(starts_group, True)[1:]
 
         held = _count_held(history, row, starts_group, permits, reentrant=reentrant)

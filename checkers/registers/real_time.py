@@ -16,6 +16,7 @@ import numpy as np
 from splitbrain.checkers.registers.causal_order.reads_from import Accesses, rank_densely
 from splitbrain.checkers.registers.register_checker import RegisterHistory
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
+from splitbrain.core.arrays import accumulate_maximum
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.verdict import Anomaly
 
@@ -152,7 +153,7 @@ def find_best_before(
     # Scores are packed with their keys like times. Every packed score of a key then exceeds those
     # of all earlier keys, so a single running maximum in effect restarts at each key.
     packed_scores = spans.pack(spans.key[candidates], score[order])
-    best_so_far, best_index_so_far = _accumulate_maximum(packed_scores)
+    best_so_far, best_index_so_far = accumulate_maximum(packed_scores)
 
     # Find the last candidate before the start of each read. It may belong to an earlier key.
     key_offset = spans.pack(spans.key[reads], 0)
@@ -162,16 +163,6 @@ def find_best_before(
     best_score = best_so_far[last] - key_offset
     best_entry = candidates[best_index_so_far[last]]
     return np.where(exists, best_score, -1), np.where(exists, best_entry, -1)
-
-
-def _accumulate_maximum(numbers: Integers) -> tuple[Integers, Integers]:
-    """Return the running maximum, and for each item the last index at which that was reached.
-
-    For [5, 3, 7], the maxima are [5, 5, 7] and the indexes are [0, 0, 2].
-    """
-    maximum = np.maximum.accumulate(numbers)
-    index_if_maximum = np.where(numbers == maximum, np.arange(len(numbers)), -1)
-    return maximum, np.maximum.accumulate(index_if_maximum)
 
 
 def find_stale_reads(spans: Spans) -> tuple[Integers, Integers]:

@@ -36,15 +36,6 @@ class Columns:
         return type(self)(**{name: getattr(self, name)[rows] for name in self.__slots__})
 
 
-def index_in(table: Integers, wanted: Integers) -> Integers:
-    """Return the index of each number in a sorted table, -1 if it is not there."""
-    indexes = np.searchsorted(table, wanted)
-    is_in_range = indexes < len(table)
-    is_found = np.zeros_like(is_in_range)
-    is_found[is_in_range] = table[indexes[is_in_range]] == wanted[is_in_range]
-    return np.where(is_found, indexes, -1)
-
-
 def running_maximum(values: Integers | Codes, group: Integers) -> Integers:
     """Return the running maximum of the values, restarted where the group changes.
 

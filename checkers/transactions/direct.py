@@ -16,12 +16,12 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.checkers.shared.phrases import shown
-from splitbrain.checkers.shared.positions import index_in
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.cycles import RW, RWW, WR, Step
 from splitbrain.checkers.transactions.dependencies import decode_write_proof, is_write_proof
 from splitbrain.checkers.transactions.levels import EdgeExplainer, build_anomaly
 from splitbrain.checkers.transactions.versions import States, Versions, compute_read_states
+from splitbrain.core.arrays import index_in
 from splitbrain.core.columns import Integers, expand_ranges, order_by
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly

@@ -27,7 +27,7 @@ import numpy as np
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
 from splitbrain.checkers.registers.causal_order.clocks import Clocks, compute_clocks
 from splitbrain.checkers.registers.causal_order.program_order import Program
-from splitbrain.checkers.shared.positions import compute_positions, index_in
+from splitbrain.checkers.shared.positions import compute_positions
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.cycles import (
     RW,
@@ -40,6 +40,7 @@ from splitbrain.checkers.transactions.cycles import (
 from splitbrain.checkers.transactions.dependencies import encode_write_proof
 from splitbrain.checkers.transactions.levels import build_anomaly
 from splitbrain.checkers.transactions.versions import index_by_code, number_pairs
+from splitbrain.core.arrays import index_in, invert_order
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, order_by
 from splitbrain.core.verdict import Anomaly
 
@@ -530,8 +531,7 @@ class Registers:
         """
         sources = self.sources
         read_key = self.accesses.reads.key
-        rank = np.empty_like(order)
-        rank[order] = np.arange(len(order))
+        rank = invert_order(order)
 
         # The first write of a key replaces its initial value, and each other one its predecessor.
         is_explained = (sources.writer >= 0) | sources.is_initial

@@ -25,7 +25,6 @@ from typing import ClassVar, cast
 import numpy as np
 
 from splitbrain.checkers.shared.phrases import shown
-from splitbrain.checkers.shared.positions import index_in
 from splitbrain.checkers.shared.shapes import EVERY_OPERATION, Shape, build_transaction_form
 from splitbrain.checkers.transactions import levels
 from splitbrain.checkers.transactions.accesses import READ, WRITE, split_register_transactions
@@ -58,6 +57,7 @@ from splitbrain.checkers.transactions.registers import (
     find_sources,
 )
 from splitbrain.checkers.transactions.search import OrderSearch
+from splitbrain.core.arrays import find_group_starts, index_in
 from splitbrain.core.columns import Integers, order_by
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -438,6 +438,5 @@ def _sort_distinct_pairs(writer: Integers, version: Integers) -> tuple[Integers,
     order = order_by((writer, version))
     writer = writer[order]
     version = version[order]
-    is_new = np.ones(len(order), np.bool_)
-    is_new[1:] = (np.diff(writer) != 0) | (np.diff(version) != 0)
+    is_new = find_group_starts(writer, version)
     return writer[is_new], version[is_new]

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from splitbrain.checkers.transactions.accesses import Accesses, Appends, Reads
+from splitbrain.core.arrays import find_group_starts
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, lengths_to_offsets, order_by
 
 BLOCK = 1 << 16
@@ -286,8 +287,7 @@ def _find_own_appends(reads: Reads, appends: Appends) -> _OwnAppends:
     key = key[order]
 
     # Count the appends up to each micro-operation, and up to the start of its group.
-    starts_group = np.ones(len(order), np.bool_)
-    starts_group[1:] = (txn[1:] != txn[:-1]) | (key[1:] != key[:-1])
+    starts_group = find_group_starts(txn, key)
     is_append = order < append_count
     appends_so_far = np.cumsum(is_append)
     # The count never decreases, so a running maximum copies it from the start of each group to the

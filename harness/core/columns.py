@@ -277,7 +277,7 @@ class TransactionColumn(Column):
 
     def compact(self) -> TransactionColumn:
         """Return the same values in arrays that hold only the micro-operations of these rows."""
-        begin = _compute_begins(self.count)
+        begin = compute_begins(self.count)
         uses_all_entries = int(self.count.sum()) == len(self.is_list)
         if uses_all_entries:
             is_in_place = (begin == self.begin)[self.count > 0]
@@ -294,7 +294,7 @@ def _is_increasing(numbers: Integers) -> bool:
     return bool((np.diff(numbers) > 0).all())
 
 
-def _compute_begins(lengths: Integers) -> Integers:
+def compute_begins(lengths: Integers) -> Integers:
     """Return where adjacent ranges begin: the lengths [2, 3, 1] give [0, 2, 5]."""
     begins: Integers = np.cumsum(lengths) - lengths
     return begins
@@ -323,7 +323,7 @@ def expand_ranges(begin: Integers, count: Integers) -> Integers:
     """
     # In the example, the ranges begin at the positions [0, 2] of the result. The shifts are
     # [10, 18], and the result is [10, 10, 18, 18, 18] + [0, 1, 2, 3, 4].
-    shifts = begin - _compute_begins(count)
+    shifts = begin - compute_begins(count)
     indexes = np.repeat(shifts, count)
     indexes += np.arange(len(indexes))
     return indexes
@@ -602,7 +602,7 @@ def _build_transaction_column(values: Sequence[Value]) -> TransactionColumn | No
     )
     lengths = np.fromiter(map(len, transactions), np.int64, len(transactions))
     return TransactionColumn(
-        begin=_compute_begins(lengths),
+        begin=compute_begins(lengths),
         count=lengths,
         f=build_coded_column(names),
         key=build_column(keys),

@@ -25,6 +25,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from splitbrain.core.arrays import compute_suffix_minima
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -233,7 +234,7 @@ class LoadMeter:
         # The ends of the requests divide the period into steps. In each step, there is first a
         # silence, which may be empty, and then some request is under way until the step ends.
         step_starts_ns = np.append(period.start_ns, ends_ns[:-1])
-        asked_ns = np.maximum(_compute_suffix_minima(starts_ns), step_starts_ns)
+        asked_ns = np.maximum(compute_suffix_minima(starts_ns), step_starts_ns)
         running_asked_ns = clock.read(asked_ns)
         running_ends_ns = clock.read(ends_ns)
         follows_failure = np.append(False, is_failure[:-1])
@@ -415,8 +416,3 @@ class LoadMeter:
         """Return when these operations ended, or when they began if they never ended."""
         ends_ns = self.history.end_ns
         return np.where(ends_ns.present[rows], ends_ns.items[rows], self.history.start_ns[rows])
-
-
-def _compute_suffix_minima(numbers: Integers) -> Integers:
-    """Return the minimum of each number and all later ones: [0, 5, 3, 9] gives [0, 3, 3, 9]."""
-    return np.minimum.accumulate(numbers[::-1])[::-1]

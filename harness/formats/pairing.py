@@ -25,7 +25,8 @@ from typing import NoReturn
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.core.columns import Booleans, Integers, order_by
+from splitbrain.core.arrays import fill_forward
+from splitbrain.core.columns import Integers, order_by
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history import INFO_CODE, OUTCOMES, History
 from splitbrain.core.operation import Operation, Outcome
@@ -407,7 +408,7 @@ def renumber_after_unknown_outcomes(
     # Carry that number forward to the later operations of the process.
     starts_process = follows_unknown | ~has_predecessor
     new_process = np.empty_like(process)
-    new_process[order] = _fill_forward(numbers[order], starts_process)
+    new_process[order] = fill_forward(numbers[order], starts_process)
     return new_process, len(rows_after_unknown)
 
 
@@ -419,12 +420,6 @@ def _choose_unused_numbers(process: Integers, count: int) -> Integers:
     used = set(process.tolist())
     free = (number for number in itertools.count() if number not in used)
     return np.fromiter(free, np.int64, count)
-
-
-def _fill_forward(values: Integers, is_source: Booleans) -> Integers:
-    """Return for each position the value of the last source at or before it."""
-    last_source: Integers = np.maximum.accumulate(np.where(is_source, np.arange(len(values)), 0))
-    return values[last_source]
 
 
 def _normalize_read_arguments(operations: Sequence[Operation]) -> Sequence[Operation]:

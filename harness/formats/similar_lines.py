@@ -37,6 +37,7 @@ from splitbrain.core.columns import (
     build_blank_column,
     build_coded_column,
     build_column,
+    compute_begins,
     expand_ranges,
     lengths_to_offsets,
     narrow_to_int32,
@@ -125,7 +126,7 @@ class SimilarLines:
         has_event = [kind.event is not None for kind in kinds]
         event_lines = np.flatnonzero(_spread(has_event, kind_by_line))
 
-        first_slots = _find_begins(_spread([kind.slot_count for kind in kinds], kind_by_line))
+        first_slots = compute_begins(_spread([kind.slot_count for kind in kinds], kind_by_line))
         block = _Block(integers, kind_by_line[event_lines], first_slots[event_lines], kinds)
         events = block.events()
         if len(odd_lines):
@@ -168,11 +169,6 @@ def _merge_by_line(events: Events, event_lines: Integers, odd_events: dict[int, 
     """Return both groups of events together, in the order of their lines."""
     lines = np.concatenate([event_lines, np.array(list(odd_events), np.int64)])
     return join_events([events, Events.of(list(odd_events.values()))]).take(np.argsort(lines))
-
-
-def _find_begins(lengths: Integers) -> Integers:
-    """Return where adjacent ranges begin: the lengths [2, 3, 1] give [0, 2, 5]."""
-    return lengths_to_offsets(lengths)[:-1]
 
 
 def _drop_unused_kinds(
@@ -472,12 +468,12 @@ class _Block:
             [len(micro_operations) for micro_operations in micro_by_kind], np.int64
         )
         count_by_line = count_by_kind[self._kind_by_line]
-        begin = _find_begins(count_by_line)
+        begin = compute_begins(count_by_line)
 
         # For each micro-operation of each line: its index in `all_micro`, and its line's first
         # slot.
         micro_indexes = expand_ranges(
-            _find_begins(count_by_kind)[self._kind_by_line], count_by_line
+            compute_begins(count_by_kind)[self._kind_by_line], count_by_line
         )
         first_slots = np.repeat(self._first_slots, count_by_line)
         is_list = np.array([micro.is_list for micro in all_micro], np.bool_)[micro_indexes]

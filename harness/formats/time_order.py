@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from splitbrain.core.arrays import invert_order
 from splitbrain.core.columns import Booleans, Integers, concatenate_tables, order_by
 from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.history import OPEN, History
@@ -85,8 +86,7 @@ def in_time_order(history: History) -> History:
     """
     events = _Events.of(history)
     order = events.in_order()
-    new_indexes = np.empty(len(order), np.int64)
-    new_indexes[order] = np.arange(1, len(order) + 1)
+    new_indexes = invert_order(order) + 1
     complete_index = np.full(len(history), OPEN)
     complete_index[events.row[events.is_completion]] = new_indexes[events.is_completion]
     # The first events are the invocations, one for each row.

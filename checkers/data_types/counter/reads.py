@@ -31,6 +31,7 @@ from heapq import heappop, heappush, heappushpop
 import numpy as np
 
 from splitbrain.checkers.data_types.counter.tally import Changes, Reads, Tally
+from splitbrain.core.arrays import accumulate_maximum, compute_suffix_minima
 from splitbrain.core.columns import Booleans, Integers
 
 NO_EARLIER_READ = -1
@@ -183,8 +184,7 @@ def _find_prefix_maxima(values: Integers, reads: Integers) -> tuple[Integers, In
 
     For n = 0 these are -1 and `NO_EARLIER_READ`.
     """
-    maximum = np.maximum.accumulate(values)
-    index_of_maximum = np.maximum.accumulate(np.where(values == maximum, np.arange(len(values)), 0))
+    maximum, index_of_maximum = accumulate_maximum(values)
     return np.append(-1, maximum), np.append(NO_EARLIER_READ, reads[index_of_maximum])
 
 
@@ -382,7 +382,7 @@ class _Positions:
             key=key,
             starts_key=starts_key,
             steps=np.where(starts_key, value, np.diff(value, prepend=0)),
-            first_end=np.minimum.accumulate(first_end_in_group[::-1])[::-1],
+            first_end=compute_suffix_minima(first_end_in_group),
             last_start=np.maximum.accumulate(last_start_in_group),
         )
 

@@ -5,13 +5,6 @@ import numpy as np
 from splitbrain.core.columns import Booleans, Integers
 
 
-def find_group_starts(major: Integers, minor: Integers) -> Booleans:
-    """Return where a new pair of values begins in two columns that are sorted together."""
-    is_start = np.ones(len(major), np.bool_)
-    is_start[1:] = (np.diff(major) != 0) | (np.diff(minor) != 0)
-    return is_start
-
-
 def count_occurrences(values: Integers, among: Integers) -> Integers:
     """Return how often each value occurs in `among`."""
     table = np.sort(among)
@@ -21,12 +14,6 @@ def count_occurrences(values: Integers, among: Integers) -> Integers:
 def shift_right(values: Integers, fill: int) -> Integers:
     """Return the predecessor of each value, and `fill` for the first one."""
     return np.append(fill, values)[:-1]
-
-
-def fill_forward(values: Integers, is_set: Booleans) -> Integers:
-    """Replace each value that is not set by the last one before it that is."""
-    last_set: Integers = np.maximum.accumulate(np.where(is_set, np.arange(len(values)), 0))
-    return values[last_set]
 
 
 def mask_mixed_groups(values: Integers, group: Integers) -> Booleans:

@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.data_types.log.arrays import fill_forward, find_group_starts, shift_right
+from splitbrain.checkers.data_types.log.arrays import shift_right
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.shared.positions import Clients
+from splitbrain.core.arrays import fill_forward, find_group_starts
 from splitbrain.core.columns import Booleans, Integers, order_by
 
 UNKNOWN = np.iinfo(np.int64).min

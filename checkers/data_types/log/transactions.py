@@ -24,7 +24,7 @@ import numpy as np
 
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.violation import Violation
-from splitbrain.checkers.shared.positions import index_in
+from splitbrain.core.arrays import index_in
 from splitbrain.core.columns import Integers, order_by
 
 CYCLE_NAMES = ("G1c", "G1c-realtime")

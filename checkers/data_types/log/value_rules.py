@@ -10,16 +10,12 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.data_types.log.arrays import (
-    count_occurrences,
-    find_group_starts,
-    mask_mixed_groups,
-)
+from splitbrain.checkers.data_types.log.arrays import count_occurrences, mask_mixed_groups
 from splitbrain.checkers.data_types.log.entries import KnownEntries
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.numbering import index_distinct
-from splitbrain.checkers.shared.positions import index_in
+from splitbrain.core.arrays import find_group_starts, index_in
 from splitbrain.core.columns import Integers
 from splitbrain.core.history import OPEN
 

@@ -42,6 +42,7 @@ from splitbrain.checkers.data_types.queue.record import (
     Timeline,
     build_timeline,
 )
+from splitbrain.core.arrays import compute_suffix_minima
 from splitbrain.core.columns import Booleans, Integers
 
 SHOWN = 5
@@ -174,7 +175,7 @@ def _check_drain_order(record: Record, spans: Spans, drains: Integers) -> Iterat
             continue
 
         # An element came too early if one behind it in the drain was enqueued before it.
-        first_end_from_here = _compute_suffix_minima(spans.enqueue_end[drained_spans])
+        first_end_from_here = compute_suffix_minima(spans.enqueue_end[drained_spans])
         early = np.flatnonzero(first_end_from_here[1:] < spans.enqueue_begin[drained_spans][:-1])
         if len(early):
             first = int(early[0])
@@ -225,11 +226,6 @@ def _compute_presence(spans: Spans) -> tuple[Integers, Integers]:
     present_from = np.minimum(spans.enqueue_end, spans.dequeue_end)
     present_until = np.maximum(spans.dequeue_begin, spans.enqueue_begin)
     return present_from, present_until
-
-
-def _compute_suffix_minima(values: Integers) -> Integers:
-    """Return for each index the minimum of the values from there on."""
-    return np.minimum.accumulate(values[::-1])[::-1]
 
 
 def _find_wrong_empties(spans: Spans, empty: Empties) -> Iterator[Violation]:
@@ -348,5 +344,5 @@ def _compute_deadlines(remaining: Spans, taken: Spans) -> Integers:
     """Return by when each element must be gone, since a later one was dequeued."""
     order = np.argsort(taken.enqueue_begin, kind="stable")
     ends = np.append(taken.dequeue_end[order], _NO_DEADLINE)
-    earliest = _compute_suffix_minima(ends)
+    earliest = compute_suffix_minima(ends)
     return earliest[np.searchsorted(taken.enqueue_begin[order], remaining.enqueue_end)]

@@ -23,6 +23,7 @@ import numpy as np
 
 from splitbrain.checkers.shared.numbering import compact_integers, number_values
 from splitbrain.checkers.shared.positions import Columns, compute_positions
+from splitbrain.core.arrays import split_by_label
 from splitbrain.core.columns import (
     Booleans,
     Column,
@@ -289,7 +290,8 @@ def _classify_missing(
     crashes[record.key[drains]] = int(missing_count.sum())
     lost = []
     uncertain = 0
-    for queue_elements in _split_by_queue(never_taken[is_emptied], key):
+    left_behind = never_taken[is_emptied]
+    for queue_elements in split_by_label(left_behind, key[left_behind]):
         count = int(missing_count[queue_elements].sum())
         excusable = int(crashes[key[queue_elements[0]]])
         if count > excusable:
@@ -297,14 +299,6 @@ def _classify_missing(
         else:
             uncertain += count
     return lost, uncertain, int(missing_count[never_taken[~is_emptied]].sum())
-
-
-def _split_by_queue(elements: Integers, key: Integers) -> list[Integers]:
-    """Return one array for each queue that has any of these elements. key: by element."""
-    if not len(elements):
-        return []
-    elements = elements[np.argsort(key[elements], kind="stable")]
-    return np.split(elements, np.flatnonzero(np.diff(key[elements])) + 1)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,6 +31,7 @@ import numpy as np
 
 from splitbrain.checkers.data_types.set.contents import Contents, ReadResults
 from splitbrain.checkers.shared.positions import Columns
+from splitbrain.core.arrays import compute_suffix_minima, find_group_starts, invert_order
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, order_by
 
 _PAIRS_AT_ONCE = 10_000_000
@@ -125,7 +126,7 @@ class Visibility:
         return a member, then 4 and 5 are its *tail*, and the last miss is the read before them.
         """
         order = np.argsort(self.earliest, kind="stable")
-        rank = _invert(order)
+        rank = invert_order(order)
         rank_after_set = np.searchsorted(self.earliest[order], self.sets.window_end[member])
 
         # List the ranks of the reads that returned each member, in ascending order.
@@ -148,13 +149,6 @@ class Visibility:
             last_missing_read=order[rank_after_set - 1 - tail_length],
             for_good=tail_length == 0,
         )
-
-
-def _invert(order: Integers) -> Integers:
-    """Return the rank of each item, given the indexes of the items in sorted order."""
-    rank = np.empty(len(order), np.int64)
-    rank[order] = np.arange(len(order))
-    return rank
 
 
 def _count_by_group(mask: Booleans, starts: Integers) -> Integers:
@@ -183,7 +177,7 @@ def find_forks(group: Integers, read_results: ReadResults) -> Iterator[Fork]:
     group: by read, a number. No member may be in reads of two groups.
     """
     order = np.lexsort((read_results.member_count, group))
-    rank = _invert(order)
+    rank = invert_order(order)
     group_end = np.searchsorted(group[order], group, side="right")  # where the next group begins
     # Without a fork, each member of a read is in at least `group_end - rank` reads: that read and
     # all that follow it in its group.
@@ -262,7 +256,7 @@ class _Moments:
     def least_after(self, member: Integers, moment: Integers) -> Integers:
         """Return the least value after a moment, the end of the window for none."""
         at = np.searchsorted(self._moments, member * self._window_length + moment, "right")
-        best: Integers = np.append(np.minimum.accumulate(self._values[::-1])[::-1], -1)[at]
+        best: Integers = np.append(compute_suffix_minima(self._values), -1)[at]
         is_same_member = np.append(self._member, -1)[at] == member
         return np.where(
             is_same_member, best - member * self._window_length, self._window_length - 1
@@ -411,9 +405,7 @@ class _ElementTimes:
 def _sort_into_groups(member: Integers, time: Integers, by: Integers) -> tuple[Integers, Booleans]:
     """Sort by member, time and `by`. Also return where a new pair of member and time starts."""
     order = order_by((by, time, member))
-    starts_group = np.ones(len(order), np.bool_)
-    starts_group[1:] = (np.diff(member[order]) != 0) | (np.diff(time[order]) != 0)
-    return order, starts_group
+    return order, find_group_starts(member[order], time[order])
 
 
 def _has_read_without(sets: Contents, spans: Spans) -> Booleans:

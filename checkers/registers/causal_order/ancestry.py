@@ -31,6 +31,7 @@ from itertools import chain
 import numpy as np
 
 from splitbrain.checkers.shared.positions import Columns
+from splitbrain.core.arrays import compute_suffix_minima, invert_order, mark_ranges
 from splitbrain.core.columns import Booleans, Integers, order_by
 
 BITS = 1 << 13
@@ -73,7 +74,7 @@ class Ancestry:
     def __init__(self, edges: Pairs, hint: Integers, others: Pairs | None = None) -> None:
         self._constraints = edges if others is None else _concatenate_pairs(edges, others)
         self.rank, self.is_cyclic = _rank_topologically(self._constraints, hint)
-        self._node_by_rank = _invert_permutation(self.rank)
+        self._node_by_rank = invert_order(self.rank)
 
         # Keep the forward edges as ranks, sorted by head.
         tail = self.rank[edges[0]]
@@ -176,9 +177,8 @@ class Ancestry:
         For example, if the new order has the old ranks 0, 3, 1, 2, the result for the node with the
         old rank 3 is 1. A query with that source must now look back to rank 1.
         """
-        old_ranks_in_new_order = self.rank[_invert_permutation(new_rank)]
-        suffix_minimum: Integers = np.minimum.accumulate(old_ranks_in_new_order[::-1])[::-1]
-        return suffix_minimum[new_rank[nodes]]
+        old_ranks_in_new_order = self.rank[invert_order(new_rank)]
+        return compute_suffix_minima(old_ranks_in_new_order)[new_rank[nodes]]
 
     def _find_latest_missed(
         self, writes: Pairs, reads: Pairs, source: Integers, since_rank: Integers
@@ -203,7 +203,7 @@ class Ancestry:
         queries, low, high = self._select_queries(queries, codes)
         first_write_rank = self._decode_rank(codes[low])
         last_write_rank = self._decode_rank(codes[high - 1])
-        codes = codes[_mark_ranges(low, high, len(codes))]
+        codes = codes[mark_ranges(low, high, len(codes))]
         codes = codes[order_by((self._decode_rank(codes),))]
 
         # Begin with two empty arrays, so that there is something to join even without a batch.
@@ -257,7 +257,7 @@ class Ancestry:
         slot_count = max(int(write_slots.max()), int(read_slots[-1])) + 1
 
         # Only the nodes between a write and a query about it need to carry bits.
-        carries_bits = _mark_ranges(write_slots[low_bits], read_slots + 1, slot_count)
+        carries_bits = mark_ranges(write_slots[low_bits], read_slots + 1, slot_count)
         tail_slots, head_slots = self._select_edges(first_rank, carries_bits)
         slots_to_free, free_after = _plan_freeing(carries_bits, tail_slots, head_slots, write_slots)
 
@@ -332,19 +332,13 @@ def _unzip(pairs: Iterator[tuple[int, int]]) -> Pairs:
     return alternating[::2], alternating[1::2]
 
 
-def _mark_ranges(low: Integers, high: Integers, size: int) -> Booleans:
-    """Return a mask of length `size` that is true in each range `low[i] : high[i]`."""
-    change = np.bincount(low, minlength=size + 1) - np.bincount(high, minlength=size + 1)
-    return np.cumsum(change[:size]) > 0
-
-
 def _rank_topologically(edges: Pairs, hint: Integers) -> tuple[Integers, bool]:
     """Return ranks that grow along the edges, and whether cycles prevent that.
 
     Nodes are ranked in the order of the hint. If a node has ancestors that the hint puts later,
     these are moved in front of it.
     """
-    hint_rank = _invert_permutation(order_by((hint,)))
+    hint_rank = invert_order(order_by((hint,)))
     tail = hint_rank[edges[0]]
     head = hint_rank[edges[1]]
     if (tail < head).all():
@@ -357,15 +351,9 @@ def _rank_topologically(edges: Pairs, hint: Integers) -> tuple[Integers, bool]:
     # starting from node 0, 1 and so on. With the edges reversed, that puts predecessors first.
     matrix = coo_matrix((np.ones(len(tail), np.bool_), (head, tail)), shape=(len(hint_rank),) * 2)
     component = connected_components(matrix.tocsr(), directed=True, connection="strong")[1]
-    final_rank = _invert_permutation(order_by((component.astype(np.int64),)))
+    final_rank = invert_order(order_by((component.astype(np.int64),)))
     is_cyclic = not (final_rank[tail] < final_rank[head]).all()
     return final_rank[hint_rank], is_cyclic
-
-
-def _invert_permutation(order: Integers) -> Integers:
-    positions = np.empty(len(order), np.int64)
-    positions[order] = np.arange(len(order))
-    return positions
 
 
 def _concatenate_pairs(*parts: Pairs) -> Pairs:

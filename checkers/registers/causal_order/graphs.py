@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.core.arrays import find_group_starts, invert_order, mark_ranges, split_by_label
 from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 
 _MAX_EDGE_VISITS = 2_000_000
@@ -57,25 +58,16 @@ def find_cyclic_components(edges: Edges, order: Integers) -> Sequence[Edges]:
     where it began, so each of its nodes is spanned by a backward edge. Only such nodes are
     searched.
     """
-    rank = np.empty(len(order), np.int64)
-    rank[np.argsort(order, kind="stable")] = np.arange(len(order))
+    rank = invert_order(np.argsort(order, kind="stable"))
     is_backward = rank[edges.head] <= rank[edges.tail]
     if not is_backward.any():
         return []
 
-    is_spanned = _mark_spans(
-        rank[edges.head[is_backward]], rank[edges.tail[is_backward]], len(order)
+    is_spanned = mark_ranges(
+        rank[edges.head[is_backward]], rank[edges.tail[is_backward]] + 1, len(order)
     )
     may_be_cyclic = is_spanned[rank]
     return find_strong_components(edges.take(may_be_cyclic[edges.tail] & may_be_cyclic[edges.head]))
-
-
-def _mark_spans(first: Integers, last: Integers, size: int) -> Booleans:
-    """Return a mask that is true from each `first[i]` up to and including `last[i]`."""
-    change_in_open_spans = np.zeros(size + 1, np.int64)
-    np.add.at(change_in_open_spans, first, 1)
-    np.add.at(change_in_open_spans, last + 1, -1)
-    return np.cumsum(change_in_open_spans[:size]) > 0
 
 
 def find_strong_components(edges: Edges) -> Sequence[Edges]:
@@ -91,15 +83,8 @@ def find_strong_components(edges: Edges) -> Sequence[Edges]:
 
     # An edge is on a cycle if both its ends are in one component.
     cyclic_edges = np.flatnonzero(component[tail] == component[head])
-    groups = _group_by_label(cyclic_edges, component[tail[cyclic_edges]])
+    groups = split_by_label(cyclic_edges, component[tail[cyclic_edges]])
     return [edges.take(group) for group in sorted(groups, key=len)]
-
-
-def _group_by_label(items: Integers, labels: Integers) -> list[Integers]:
-    """Return the items of each label as an array, in the order of the labels."""
-    order = np.argsort(labels, kind="stable")
-    borders = np.flatnonzero(np.diff(labels[order])) + 1
-    return [group for group in np.split(items[order], borders) if len(group)]
 
 
 def shortest_cycle(component: Edges) -> list[int]:
@@ -171,10 +156,7 @@ class _Graph:
         # primary key.
         by_weight = np.argsort(self.weight, kind="stable")
         by_ends: Integers = by_weight[order_by((self.head[by_weight], self.tail[by_weight]))]
-        tail = self.tail[by_ends]
-        head = self.head[by_ends]
-        is_first_of_pair = np.ones(len(by_ends), np.bool_)
-        is_first_of_pair[1:] = (tail[1:] != tail[:-1]) | (head[1:] != head[:-1])
+        is_first_of_pair = find_group_starts(self.tail[by_ends], self.head[by_ends])
         return by_ends[is_first_of_pair]
 
     def trace_path(self, predecessors: NDArray[np.int32], end: int) -> list[int]:

@@ -26,6 +26,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.core.arrays import index_in, invert_order
 from splitbrain.core.columns import (
     Booleans,
     CodedColumn,
@@ -46,7 +47,7 @@ from splitbrain.core.run import RunResult
 from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.core.verdict import Verdict
 from splitbrain.report.page.excerpt import is_long
-from splitbrain.report.page.losses import NEVER_READ, Written, counted_elements, invert_order, lost
+from splitbrain.report.page.losses import NEVER_READ, Written, counted_elements, lost
 
 WRITES = ("write", "cas", "add", "broadcast", "append", "enqueue", "send")
 EXTENDING = ("add", "broadcast", "append")
@@ -55,7 +56,7 @@ MICRO_WRITES = ("append", "w", "write")
 """The names of the writing steps within a transaction."""
 EDN_SET = "#set"
 """How an EDN set is written in JSON: see docs/guides/histories.md."""
-_NO_PAIR = -1
+_NO_PAIR = -1  # as `index_in` returns it
 _LARGEST = 2**40
 """Larger values are renumbered, so that a key and a value together fit into 64 bits."""
 
@@ -271,15 +272,7 @@ def _number_key_value_pairs(written: Values, returned: Values) -> tuple[Integers
 
     written_codes, returned_codes = np.split(code, [len(written.row)])
     code_by_pair = np.unique(written_codes[written_codes >= 0])
-    return _look_up_pairs(code_by_pair, written_codes), _look_up_pairs(code_by_pair, returned_codes)
-
-
-def _look_up_pairs(code_by_pair: Integers, codes: Integers) -> Integers:
-    """Return the position of each code in the ascending `code_by_pair`, or `_NO_PAIR`."""
-    if not len(code_by_pair):
-        return np.full(len(codes), _NO_PAIR)
-    nearest = np.minimum(np.searchsorted(code_by_pair, codes), len(code_by_pair) - 1)
-    return np.where(code_by_pair[nearest] == codes, nearest, _NO_PAIR)
+    return index_in(code_by_pair, written_codes), index_in(code_by_pair, returned_codes)
 
 
 _Pick = Callable[[Value], Sequence[Value]]

@@ -23,6 +23,7 @@ from math import inf
 
 import numpy as np
 
+from splitbrain.core.arrays import invert_order
 from splitbrain.core.columns import Booleans, Integers, mark_present_rows
 from splitbrain.core.history import OK_CODE, OPEN, History
 from splitbrain.core.value import Value
@@ -222,13 +223,6 @@ def _select_missing(written: Written, read_rows: Integers) -> Booleans:
     is_dequeued = (written.first != NEVER_READ) & ~history.is_f("read")[written.first]
     is_missing: Booleans = has_decisive_read & was_present & is_gone & ~is_dequeued
     return is_missing
-
-
-def invert_order(row_by_rank: Integers) -> Integers:
-    """Return the rank of each row: [2, 0, 1] becomes [1, 2, 0]."""
-    rank_by_row = np.empty(len(row_by_rank), np.int64)
-    rank_by_row[row_by_rank] = np.arange(len(row_by_rank))
-    return rank_by_row
 
 
 def _find_last_ranks(ranks: Integers, groups: Integers, group_count: int) -> Integers:
