@@ -128,7 +128,8 @@ def _apart[T](function: Callable[..., T], *arguments: object) -> T:
 
 def _file(case: Case, size: int, folder: Path) -> Path:
     """Return the file of a case; write it unless an earlier case has."""
-    from splitbrain.formats import read_history, write_history  # noqa: PLC0415 - see `_apart`
+    from splitbrain.formats.export import write_history  # noqa: PLC0415 - see `_apart`
+    from splitbrain.formats.read import read_history  # noqa: PLC0415 - see `_apart`
 
     path = folder / f"{case.write.__name__}-{size}{case.suffix}"
     if not path.exists():
@@ -180,7 +181,7 @@ def _write_request(path: Path, request: Path) -> str:
     from checker_rows.linearizable import porcupine_request  # noqa: PLC0415 - see `_apart`
 
     from splitbrain.checkers.registers.porcupine.helper import ensure_helper  # noqa: PLC0415
-    from splitbrain.formats import read_history  # noqa: PLC0415
+    from splitbrain.formats.read import read_history  # noqa: PLC0415
 
     asked = porcupine_request(read_history(path).history, PORCUPINE_LIMIT_S, PORCUPINE_MEMORY_MB)
     request.write_bytes(msgspec.json.encode(asked))

@@ -26,7 +26,7 @@ from splitbrain.formats.header import Header, read_header, without_first_writes
 from splitbrain.formats.ignored_fields import IgnoredFields, Labels
 from splitbrain.formats.imported import INITIAL_VALUE_PHRASE, Assumption, Imported, Topic
 from splitbrain.formats.kafka import KAFKA_FACTS, KAFKA_NOTE, convert_kafka_history
-from splitbrain.formats.known_formats import DBCOP, KNOWN, Format, read_with
+from splitbrain.formats.known_formats import DBCOP, Format, read_with
 from splitbrain.formats.operation_names import (
     ALIASES,
     ALIASES_FOR_USER_CODE,
@@ -47,9 +47,6 @@ from splitbrain.formats.time_order import (
 from splitbrain.formats.transactions import ONLY_COMPLETIONS_FACT, TRANSACTION, with_invocations
 from splitbrain.formats.vectorized_pairing import pair_quickly
 from splitbrain.util.plurals import count_text
-
-FORMATS: Mapping[str, str] = {item.name: item.description for item in KNOWN}
-"""The supported formats, with a description of each."""
 
 _OBSERVED = "observed"
 _DROPPED = "dropped"

@@ -13,7 +13,7 @@ from splitbrain.core.evidence import Evidence, Need, from_history
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 SPECIMENS = Path(__file__).parent.parent / "testdata" / "linearizable"
 

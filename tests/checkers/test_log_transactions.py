@@ -10,7 +10,8 @@ from scaling import scaled
 
 from splitbrain.checkers.data_types.log import Log
 from splitbrain.core.evidence import from_history
-from splitbrain.formats import read_history, write_history
+from splitbrain.formats.export import write_history
+from splitbrain.formats.read import read_history
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "log"
 OWN = {"int-nonmonotonic-send", "precommitted-read", "G1c", "G1c-realtime"}

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain import judge
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 EXAMPLES = Path(__file__).parent.parent / "testdata" / "values"
 

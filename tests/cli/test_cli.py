@@ -15,7 +15,8 @@ from splitbrain.cli import main
 from splitbrain.core import exit_code
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.formats import Imported, read_history
+from splitbrain.formats.imported import Imported
+from splitbrain.formats.read import read_history
 from splitbrain.verdicts.files import history_file
 
 VALID = """\

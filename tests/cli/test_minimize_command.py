@@ -9,7 +9,9 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import StoreError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.formats import Header, read_history, write_judged
+from splitbrain.formats.export import write_judged
+from splitbrain.formats.header import Header
+from splitbrain.formats.read import read_history
 from splitbrain.verdicts.files.minimize import with_minimal_histories
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 import splitbrain
-from splitbrain import formats
 from splitbrain.cli.main import SUMMARIES, commands
 from splitbrain.formats import known_formats
 
@@ -71,9 +70,9 @@ def test_the_summary_of_a_command_is_the_first_sentence_of_its_help(name: str) -
     assert " ".join(text.split("\n\n")[0].split()) == SUMMARIES[name]
 
 
-@pytest.mark.parametrize("name", [*formats._MODULES, *splitbrain._PUBLIC])
+@pytest.mark.parametrize("name", splitbrain._PUBLIC)
 def test_names_that_are_imported_on_first_use_exist(name: str) -> None:
-    assert hasattr(formats if name in formats._MODULES else splitbrain, name)
+    assert hasattr(splitbrain, name)
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 from splitbrain.verdicts.check import CheckOptions, check_path
 
 

@@ -7,7 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 SOUND = {
     "h.jsonl": (

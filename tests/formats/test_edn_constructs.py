@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 WRITE = "{:process 0, :type :invoke, :f :write, :value 1}\n"
 EXTRAS = [

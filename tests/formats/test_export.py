@@ -14,7 +14,8 @@ from scaling import scaled
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.formats import read_history, write_history
+from splitbrain.formats.export import write_history
+from splitbrain.formats.read import read_history
 from splitbrain.store import arrow, parquet
 
 texts = st.text(max_size=4).filter(lambda text: not any("\ud800" <= c <= "\udfff" for c in text))
@@ -355,7 +356,7 @@ READS_PARQUET = """
 import os, sys
 from pathlib import Path
 import pyarrow.parquet
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 before = len(os.listdir("/proc/self/task"))
 read_history(Path(sys.argv[1]))
 print(len(os.listdir("/proc/self/task")) - before, "pandas" in sys.modules)

@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from splitbrain.formats import read_history, read_logs_of_clients
+from splitbrain.formats.read import read_history, read_logs_of_clients
 from splitbrain.verdicts.files.meanings import apply_meanings
 from splitbrain.verdicts.options import CheckOptions
 

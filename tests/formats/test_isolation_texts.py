@@ -5,7 +5,8 @@ import json
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.formats import history_in, read_history
+from splitbrain.formats.read import read_history
+from splitbrain.formats.recognize import history_in
 from splitbrain.verdicts.check import CheckOptions, check_path
 
 

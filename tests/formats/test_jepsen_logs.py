@@ -4,7 +4,8 @@ import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.operation import Outcome
-from splitbrain.formats import read_history, recognize
+from splitbrain.formats import recognize
+from splitbrain.formats.read import read_history
 
 OPERATIONS = (
     "0\t:invoke\t:write\t4",

@@ -5,7 +5,7 @@ from public_histories import DATA, MISSING
 
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.core.evidence import from_history
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 LINEARIZABLE_LOGS = {2, 5, 7, 18, 25, 31, 38, 45, 48, 49}
 """Of etcd_000.log to etcd_049.log, as Porcupine's own tests assert."""

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 from splitbrain.verdicts.check import CheckOptions, check_path
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.formats import lines as limits
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 INVOKE = '{"process":0,"type":"invoke","f":"read"}\n'
 OK = '{"process":0,"type":"ok","f":"read","value":1}\n'

@@ -2,7 +2,8 @@
 
 import pytest
 
-from splitbrain.formats import read_history, write_history
+from splitbrain.formats.export import write_history
+from splitbrain.formats.read import read_history
 
 EVENTS = [("invoke", "[[:write 1 2] [:read 1]]"), ("ok", "[[:write 1 2] [:read 1 2]]")]
 

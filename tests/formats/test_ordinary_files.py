@@ -12,7 +12,8 @@ import pytest
 from scaling import scaled
 
 from splitbrain.core.errors import UsageError
-from splitbrain.formats import lines, read, read_history, similar_lines
+from splitbrain.formats import lines, read, similar_lines
+from splitbrain.formats.read import read_history
 from splitbrain.formats.readers import csv_table, extra_fields, json_lines
 from splitbrain.formats.recognize import detect_format
 
@@ -237,7 +238,7 @@ def test_a_table_and_a_duration_are_read_without_pandas(tmp_path):
     program = """if True:
         import pathlib, sys
         from splitbrain.cli.options import seconds_of
-        from splitbrain.formats import read_history
+        from splitbrain.formats.read import read_history
         read_history(pathlib.Path(sys.argv[1]))
         assert seconds_of("3m") == 180
         assert "pyarrow.csv" in sys.modules and "pandas" not in sys.modules

@@ -11,7 +11,7 @@ import pytest
 from splitbrain import judge
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.fault import Schedule
-from splitbrain.formats import read_history, read_logs_of_clients
+from splitbrain.formats.read import read_history, read_logs_of_clients
 from splitbrain.formats.readers import workbook
 
 

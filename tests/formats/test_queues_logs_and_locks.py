@@ -8,7 +8,8 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.formats import read_history, write_history
+from splitbrain.formats.export import write_history
+from splitbrain.formats.read import read_history
 from splitbrain.verdicts.check import CheckOptions, check_path
 
 QUEUE = """

@@ -11,9 +11,10 @@ from scaling import scaled
 
 from splitbrain.core.errors import UsageError
 from splitbrain.formats import lines as line_blocks
-from splitbrain.formats import read_history, vectorized_pairing
+from splitbrain.formats import vectorized_pairing
 from splitbrain.formats.pairing import Pairing
 from splitbrain.formats.polls import PollColumn
+from splitbrain.formats.read import read_history
 from splitbrain.formats.readers.edn import edn_events
 from splitbrain.formats.readers.edn_table import edn_table
 from splitbrain.formats.readers.jepsen_log import jepsen_log_events

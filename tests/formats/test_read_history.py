@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.operation import Outcome
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from splitbrain import catalog
 from splitbrain.core.evidence import Need, from_history
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Status
-from splitbrain.formats import read_history, write_history
-from splitbrain.formats.export import WRITERS
+from splitbrain.formats.export import WRITERS, write_history
+from splitbrain.formats.read import read_history
 from splitbrain.store.parquet import write_parquet
 from splitbrain.verdicts.check import CheckOptions, check_path, export_history
 from splitbrain.verdicts.judge import judge_all

@@ -18,7 +18,7 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 from splitbrain.formats.time_order import in_time_order
 
 

@@ -9,7 +9,8 @@ import openpyxl
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.formats import cells, read_history
+from splitbrain.formats import cells
+from splitbrain.formats.read import read_history
 
 EVENTS = """process,type,f,key,value
 0,invoke,write,x,1

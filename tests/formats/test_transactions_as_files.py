@@ -7,7 +7,8 @@ import pytest
 from splitbrain.core.columns import RaggedColumn, TransactionColumn
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.formats import read_history, write_history
+from splitbrain.formats.export import write_history
+from splitbrain.formats.read import read_history
 from splitbrain.formats.transactions import normalize_transaction_fields
 
 

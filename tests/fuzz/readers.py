@@ -13,7 +13,7 @@ from zlib import crc32
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.journal import FRAME, MAGIC, MARK
-from splitbrain.formats import read_history
+from splitbrain.formats.read import read_history
 from splitbrain.store.run_directory import read_resolved, read_schedule
 from splitbrain.util.resource_limits import Limits, within
 from splitbrain.verdicts.check import CheckOptions, check_path, show_path
