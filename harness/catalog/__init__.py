@@ -3,7 +3,6 @@
 from splitbrain.catalog.builtins import (
     CHECKERS,
     CLUSTERS,
-    MODELS,
     NEMESES,
     PACKAGED_SINCE,
     PACKAGES,
@@ -12,7 +11,6 @@ from splitbrain.catalog.builtins import (
 )
 from splitbrain.catalog.failures import bug, bugs, finding, findings, plan_of_bug, plan_of_finding
 from splitbrain.catalog.lookup import (
-    LISTINGS,
     checker,
     checker_constructor,
     cluster,
@@ -20,7 +18,6 @@ from splitbrain.catalog.lookup import (
     cluster_kinds,
     expanded,
     is_builtin,
-    is_own_cluster,
     is_replaced,
     is_subclass,
     model,
@@ -38,8 +35,6 @@ from splitbrain.catalog.lookup import (
 __all__ = [
     "CHECKERS",
     "CLUSTERS",
-    "LISTINGS",
-    "MODELS",
     "NEMESES",
     "PACKAGED_SINCE",
     "PACKAGES",
@@ -56,7 +51,6 @@ __all__ = [
     "finding",
     "findings",
     "is_builtin",
-    "is_own_cluster",
     "is_replaced",
     "is_subclass",
     "model",

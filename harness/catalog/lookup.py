@@ -402,12 +402,6 @@ def is_replaced(role: str, name: str) -> bool:
     return is_taken and find_installed(f"splitbrain.{LISTINGS[role]}", name) is not None
 
 
-def is_own_cluster(name: str) -> bool:
-    """Return whether a built-in kind of cluster has this name, or a pattern that matches it."""
-    builtins = [builtin for builtin in CLUSTERS if is_builtin("cluster", builtin)]
-    return name in builtins or any(cluster_kind(builtin).matches(name) for builtin in builtins)
-
-
 def names(role: str) -> Mapping[str, str]:
     """Return the names of a role with a one-line description each, plug-ins included."""
     table = _TABLES[role]

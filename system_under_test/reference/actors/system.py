@@ -114,6 +114,3 @@ class ActorSystem(ReferenceSystem[Options]):
                 if life is None or cast("Mapping[str, Value]", home["lives"]).get(path) != life:
                     return f"{node} has not noticed that {path} has stopped"
         return None
-
-    def dump(self, topology: Topology) -> Mapping[str, Value]:
-        return {node: dict(answer) for node, answer in self.ask_all(topology, "dump").items()}

@@ -9,14 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping, MutableSequence, Sized
 from enum import StrEnum
-from typing import TypeVar
 
 from .actor import Actor
 from .config import Options
 from .kinds import KINDS
 from .messages import Envelope, Name
-
-T = TypeVar("T")
 
 
 class Directive(StrEnum):
