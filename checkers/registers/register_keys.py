@@ -31,6 +31,7 @@ from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical, from_canonical
 from splitbrain.core.verdict import Anomaly
+from splitbrain.util.plurals import first_few
 
 DELETE = "delete"
 
@@ -151,9 +152,8 @@ def _format_key_prefix(history: History, rows: Integers) -> str:
     # A history without keys has only the key null, which is not worth naming.
     if [*names] == ["null"]:
         return ""
-    more = f" and {len(names) - _KEYS_NAMED} more" if len(names) > _KEYS_NAMED else ""
     noun = "keys" if len(names) > 1 else "key"
-    return f"{noun} {', '.join([*names][:_KEYS_NAMED])}{more}: "
+    return f"{noun} {first_few([*names], _KEYS_NAMED)}: "
 
 
 def _find_malformed_cas(history: History) -> Integers:

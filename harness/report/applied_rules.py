@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.core.rules import AppliedRule
 from splitbrain.core.run import RunResult
+from splitbrain.util.plurals import count_text
 
 _NAMES = "rules that applied"
 
@@ -51,7 +52,7 @@ def summary_rule_lines(counts: Mapping[str, int], of_hunt: Sequence[str] = ()) -
     """Yield a line with the rules that applied to a hunt and to its runs, if any did."""
     names = [*of_hunt]
     for rule, runs in counts.items():
-        names.append(f"{rule} in {runs:,} {'run' if runs == 1 else 'runs'}")
+        names.append(f"{rule} in {count_text(runs, 'run')}")
     if names:
         yield _names_line(names)
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from splitbrain.coverage.code_summary import CodeSummary, ListedFunction
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
 
 _NAMES_IN_LINE = 3
 
@@ -20,13 +20,12 @@ def code_text(code: CodeSummary) -> str:
         "includes": [package.name for package in code.dependencies],
         "leaves out": code.left_out,
     }
-    lists = (f"{words} {_first_of(packages)}" for words, packages in names.items() if packages)
+    lists = (
+        f"{words} {first_few(packages, _NAMES_IN_LINE)}"
+        for words, packages in names.items()
+        if packages
+    )
     return "; ".join((text, *code.lacks, *lists))
-
-
-def _first_of(names: Sequence[str]) -> str:
-    more = len(names) - _NAMES_IN_LINE
-    return ", ".join(names[:_NAMES_IN_LINE]) + (f" and {more} more" if more > 0 else "")
 
 
 def code_tables(code: CodeSummary) -> Mapping[str, Sequence[Sequence[str]]]:

@@ -10,6 +10,7 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.roles import recorded_roles
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.glyphs import Glyphs
+from splitbrain.util.plurals import first_few
 
 # The greatest widths of a list of nodes, and of a reason. `glyphs.text` cuts texts to a width.
 NODES_LIMIT = 26
@@ -113,10 +114,9 @@ def fault_reasons(faults: Sequence[FaultLife], glyphs: Glyphs) -> list[FaultReas
     lines = []
     for (state, reason), ids in ids_by_reason.items():
         if reason:
-            more = f" and {len(ids) - IDS_SHOWN} more" if len(ids) > IDS_SHOWN else ""
-            names = ", ".join(glyphs.text(item, 24) for item in ids[:IDS_SHOWN])
+            names = first_few([glyphs.text(item, 24) for item in ids], IDS_SHOWN)
             why = glyphs.text(reason, REASON_LIMIT)
-            lines.append(FaultReason(state, f"{names}{more} {state}: {why}"))
+            lines.append(FaultReason(state, f"{names} {state}: {why}"))
     return lines
 
 

@@ -17,7 +17,7 @@ from splitbrain.report.known_findings import describe_cause, describe_nature
 from splitbrain.report.situations import situations_text
 from splitbrain.report.summary_text import pace_text
 from splitbrain.store.summary_file import NO_SHRINK, HuntedFailure, HuntSummary
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
 
 LINE_LIMIT = 1000
 """Explanations quote what systems return, which can be of any length."""
@@ -88,7 +88,7 @@ def _describe_finding(finding: HuntedFailure) -> Iterator[str]:
         yield from (f"signature: {text}" for text in finding.signatures if text not in explanation)
     if other_names := _find_other_anomalies(finding):
         worst_first = sorted(other_names, key=lambda name: (severity_of(name), name))
-        yield f"also seen as {first_few(worst_first)}"
+        yield f"also seen as {first_few(worst_first, NAMES_SHOWN)}"
 
 
 def _find_other_anomalies(finding: HuntedFailure) -> set[str]:
@@ -112,7 +112,8 @@ def _describe_needed_faults(finding: HuntedFailure) -> Iterator[str]:
     other_variants = finding.variants[1:]
     other_suspects = [str(variant.suspects[0]) for variant in other_variants if variant.suspects]
     if other_suspects:
-        yield f"suspected in other runs, not tested: {first_few([*dict.fromkeys(other_suspects)])}"
+        names = first_few([*dict.fromkeys(other_suspects)], NAMES_SHOWN)
+        yield f"suspected in other runs, not tested: {names}"
     if not all(variant.suspects for variant in other_variants):
         yield "in other runs no fault came before it"
 
@@ -126,13 +127,6 @@ def _describe_shrinking(finding: HuntedFailure) -> Iterator[str]:
         yield f"not shrunk: {finding.why_not_shrunk}"
     if not finding.stored and finding.seeds:
         yield f"first with the workload {finding.workload} and the seed {finding.seeds[0]}"
-
-
-def first_few(names: Sequence[str]) -> str:
-    """Return the first few names, and how many more there are."""
-    more = len(names) - NAMES_SHOWN
-    text = ", ".join(names[:NAMES_SHOWN])
-    return f"{text} and {more} more" if more > 0 else text
 
 
 def coverage_lines(summary: HuntSummary) -> Iterator[str]:

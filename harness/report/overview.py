@@ -28,7 +28,7 @@ from splitbrain.store.summary_file import (
     Summary,
     page_of,
 )
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
 
 SHORT_ENDING = 30
 """The longest reason for the end of a hunt, in characters, that is listed among the hunt's figures.
@@ -252,7 +252,9 @@ def _describe_untested(summary: HuntSummary) -> Iterator[str]:
     if summary.overloaded:
         yield f"this machine was overloaded in {count_text(summary.overloaded, 'run')}"
     if summary.tested is not None and summary.tested.untested:
-        lists = (findings.first_few(text.split(", ")) for text in summary.tested.untested)
+        lists = (
+            first_few(text.split(", "), findings.NAMES_SHOWN) for text in summary.tested.untested
+        )
         yield f"not tested: {'; '.join(lists)}"
     if summary.code is not None:
         yield f"code: {code_text(summary.code)}"

@@ -12,7 +12,7 @@ from splitbrain.coverage.summary import CoverageSummary, GoalReached
 from splitbrain.report.durations import clock_text
 from splitbrain.report.safe_text import shorten
 from splitbrain.store.summary_file import RARE_ERROR, HuntSummary, WarningGroup
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
 
 LINE_LIMIT = 4000
 SEEDS_SHOWN = 5
@@ -78,8 +78,7 @@ def counts_text(counts: Mapping[Status, int]) -> str:
 
 def seeds_text(seeds: Sequence[int]) -> str:
     """Return the first few seeds, and how many more there are."""
-    more = f" and {len(seeds) - SEEDS_SHOWN} more" if len(seeds) > SEEDS_SHOWN else ""
-    return f"seed{'s' * (len(seeds) > 1)} {', '.join(map(str, seeds[:SEEDS_SHOWN]))}{more}"
+    return f"seed{'s' * (len(seeds) > 1)} {first_few([*map(str, seeds)], SEEDS_SHOWN)}"
 
 
 def reached_text(goal: GoalReached) -> str:

@@ -9,7 +9,7 @@ from splitbrain.report.commands import command_line, short_path
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.suite import SuiteEntry
 from splitbrain.store.sweep_file import SWEEP_FILE, Finding, Outcome, Point, Sweep
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
 
 _VERBS = {
     Outcome.SURVIVED: ("survives", "survive"),
@@ -131,8 +131,7 @@ def list_warnings(sweep: Sweep) -> Iterator[str]:
     if count := sweep.counts.get(Outcome.SKIPPED):
         yield f"skipped: {count_text(count, 'trial')} between others in which the system hangs"
     if missed := [trial.name for trial in sweep.trials if trial.outcome is Outcome.NOT_REACHED]:
-        more = f" and {len(missed) - _NAMED_TRIALS} more" if len(missed) > _NAMED_TRIALS else ""
-        yield f"not reached: {', '.join(missed[:_NAMED_TRIALS])}{more}"
+        yield f"not reached: {first_few(missed, _NAMED_TRIALS)}"
     if count := sweep.counts.get(Outcome.NOT_TRIED):
         yield f"not tried: {count_text(count, 'trial')}, since the sweep has ended early"
 

@@ -37,6 +37,7 @@ from splitbrain.report.explanation.operation_words import (
 from splitbrain.report.explanation.refused_write import find_refused_write
 from splitbrain.report.glyphs import UNICODE
 from splitbrain.report.transaction_text import transaction_names
+from splitbrain.util.plurals import count_text
 
 CHANGES_COMPARED = 10
 """How many of a proof's last changes are compared with its reads, to limit the cost."""
@@ -194,7 +195,7 @@ def unknown_outcomes(account: Account, anomaly: Anomaly) -> str:
 
     first = history[int(unknown_rows[0])]
     count = len(unknown_rows)
-    subject = "1 earlier operation" if count == 1 else f"{count:,} earlier operations"
+    subject = count_text(count, "earlier operation")
     return (
         f"{subject} on that key had an unknown outcome, first {UNICODE.text(first.f)}"
         f"({value_text(first.argument)}) at {account.moment(first.start_ns)}"

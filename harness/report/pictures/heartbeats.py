@@ -19,6 +19,7 @@ from splitbrain.report.explanation.account import Account
 from splitbrain.report.explanation.record_words import record_phrase
 from splitbrain.report.glyphs import Glyphs
 from splitbrain.report.pictures.picture import ROWS_SHOWN, Cell, Picture, Tone, mark_cell
+from splitbrain.util.plurals import count_text
 
 SILENT_INTERVALS = 4
 """A gap of more than so many usual intervals between heartbeats is shown as a silence."""
@@ -116,6 +117,6 @@ def _cells(row: _Row, origin_ns: int) -> Iterator[Cell]:
     if event_of(row.record) != "heartbeat":
         yield Cell(record_phrase(row.record, is_brief=True))
         return
-    text = "1 heartbeat" if row.count == 1 else f"{row.count:,} heartbeats"
+    text = count_text(row.count, "heartbeat")
     silence = f", after none for {duration_text(row.silence_ns)}" if row.silence_ns else ""
     yield mark_cell(text + silence, is_wrong=bool(silence))
