@@ -4,8 +4,8 @@ A process id does not tell: containers may share a folder, such as /dev/shm, wit
 process ids, and then each finds the others' controllers missing. So a controller holds a lock on
 its run's folder. Every container sees that lock, and the kernel releases it when the process dies.
 
-Runs of releases up to 0.10.0 hold no lock, and a namespace of Kubernetes has no folder. They name
-a process, which counts as dead only if we would see it.
+Runs on containers up to release 0.10.0 hold no lock, and a namespace of Kubernetes has no folder.
+They name a process, which counts as dead only if we would see it.
 """
 
 import fcntl
@@ -66,17 +66,16 @@ def identify_pid_namespace() -> int:
     return Path("/proc/self/ns/pid").stat().st_ino
 
 
-def is_alive_anywhere(pid: int, start_ticks: int | None) -> bool | None:
+def is_alive_anywhere(pid: int, start_ticks: int) -> bool | None:
     """Return whether a process of an unknown PID namespace lives; None if we cannot see that.
 
     pid: its id in its own namespace.
-    start_ticks: its start time; with None, any process with that id counts.
+    start_ticks: its start time.
     """
-    here = ProcessId.of(pid)
-    if here is not None and start_ticks in (None, here.start_ticks):
+    if ProcessId.of(pid) == ProcessId(pid, start_ticks):
         return True
     if any(
-        start_ticks in (None, process.start_ticks) and _read_own_id(process.pid) == pid
+        process.start_ticks == start_ticks and _read_own_id(process.pid) == pid
         for process in running()
     ):
         return True

@@ -8,7 +8,6 @@ from unittest import mock
 import pytest
 
 from splitbrain.cluster import run_owner
-from splitbrain.cluster.agent.processes import ProcessId
 from splitbrain.cluster.embedded import state
 from splitbrain.core.errors import SetupError
 
@@ -91,21 +90,12 @@ def outside_containers(monkeypatch):
     monkeypatch.setattr(run_owner, "_FIRST_PID_NAMESPACE", run_owner.identify_pid_namespace())
 
 
-def make_unlocked_run(process):
-    """Create a run's directory as releases up to 0.10.0 do."""
-    path = state._own_parent() / f"{process.pid}-0123"
-    path.mkdir()
-    (path / "owner.json").write_text(process.to_json())
-    return path
-
-
 @pytest.mark.embedded
-def test_sweep_in_a_container_keeps_live_runs_of_any_release(in_container):
+def test_sweep_in_a_container_keeps_live_runs(in_container):
     run = state.RunState.create()
-    older = make_unlocked_run(ProcessId.of(os.getpid()))
     output = subprocess.check_output(in_container("print(*state.sweep())"), text=True)
-    assert output.startswith(f"kept {older}: its run is of an older release")
-    assert set(state.parent().iterdir()) == {run.path, older}
+    assert not output.strip()
+    assert set(state.parent().iterdir()) == {run.path}
     run.remove()
 
 
@@ -114,10 +104,12 @@ def test_runs_in_a_container_are_kept_until_they_die(in_container, outside_conta
     code = "state.RunState.create(); print(state.ProcessId.of(1).start_ticks, flush=True); input()"
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen(in_container(code), **pipes) as container:
-        make_unlocked_run(ProcessId(1, int(container.stdout.readline())))
+        start_ticks = int(container.stdout.readline())
+        assert run_owner.is_alive_anywhere(1, start_ticks)
         assert state.sweep() == []
         container.communicate(b"\n")
-    assert len(state.sweep()) == 2
+    assert run_owner.is_alive_anywhere(1, start_ticks) is False
+    assert len(state.sweep()) == 1
     assert not any(state.parent().iterdir())
 
 
@@ -140,20 +132,8 @@ os._exit(0)
         wait_until(lambda: not any(state.parent().iterdir()), "the state is removed")
 
 
-def test_sweep_completes_an_interrupted_removal_of_an_older_release(memory, outside_containers):
-    """Its controller was killed during the removal, after the owner file was deleted."""
-    with subprocess.Popen(["true"]) as dead:
-        pass
-    left = make_unlocked_run(ProcessId(dead.pid, 1))
-    (left / "owner.json").rename(left / "client_key")
-    assert len(state.sweep()) == 1
-    assert not left.exists()
-
-
-def test_reused_process_id_counts_as_dead_controller(memory, outside_containers):
-    left = make_unlocked_run(ProcessId(os.getpid(), 1))
-    assert len(state.sweep()) == 1
-    assert not left.exists()
+def test_reused_process_id_counts_as_dead_controller(outside_containers):
+    assert run_owner.is_alive_anywhere(os.getpid(), 1) is False
 
 
 def test_sweep_kills_remaining_hosts(memory):
@@ -181,10 +161,9 @@ def test_process_ids_of_another_container_are_not_killed_here(memory):
     assert lines == ["removed the state of the dead run 1-0123-ns7"]
 
 
-@pytest.mark.parametrize("text", ["", "{", "[]", '{"pid": "x"}'])
-def test_sweep_keeps_a_live_run_whose_owner_is_unreadable(memory, text):
-    older = make_unlocked_run(ProcessId.of(os.getpid()))
-    (older / "owner.json").write_text(text)
+def test_sweep_leaves_a_folder_alone_that_never_had_a_lock(memory):
+    older = state._own_parent() / "1-0123"
+    older.mkdir()
     assert state.sweep() == []
     assert older.is_dir()
 

@@ -21,17 +21,12 @@ from pathlib import Path
 from splitbrain.cluster.agent.processes import ProcessId
 from splitbrain.cluster.agent.tool import errors_as, start_detached, wait_until
 from splitbrain.cluster.embedded.user_namespace import outer_uid
-from splitbrain.cluster.run_owner import (
-    OwnerLock,
-    has_lost_owner,
-    identify_pid_namespace,
-    is_alive_anywhere,
-)
+from splitbrain.cluster.run_owner import OwnerLock, has_lost_owner, identify_pid_namespace
 from splitbrain.core.errors import SetupError
 from splitbrain.util.import_path import copy_import_path
 
 _MEMORY = Path("/dev/shm")
-# The name of a locked directory ends with its controller's PID namespace.
+# The name of a locked directory ends with its controller's PID namespace. Others are left alone.
 _LOCKED_NAME = re.compile(r".*-ns(\d+)")
 # A directory has this prefix until it is locked, so that `sweep` spares it. After the grace period,
 # its creator is assumed to have died.
@@ -101,15 +96,9 @@ def sweep(limit_s: float = _SWEEP_LIMIT_S) -> list[str]:
                     _remove(path, limit_s)
             continue
         name = _LOCKED_NAME.fullmatch(path.name)
-        is_alive = not has_lost_owner(path) if name else _is_unlocked_run_alive(path)
-        if is_alive is None:
-            lines.append(
-                f"kept {path}: its run is of an older release, and may be alive in another "
-                "container; if it is not, remove that folder"
-            )
-        elif not is_alive:
+        if name and has_lost_owner(path):
             # The process ids of another namespace mean nothing here.
-            is_foreign = name is not None and int(name[1]) != identify_pid_namespace()
+            is_foreign = int(name[1]) != identify_pid_namespace()
             killed = 0 if is_foreign else _kill_hosts(path)
             _remove(path, limit_s)
             hosts = f", {killed} host(s) ended" if killed else ""
@@ -134,15 +123,6 @@ def _is_ours(folder: Path) -> bool:
         return False
     private = stat.S_IMODE(folder_stat.st_mode) & 0o077 == 0
     return stat.S_ISDIR(folder_stat.st_mode) and folder_stat.st_uid == os.getuid() and private
-
-
-def _is_unlocked_run_alive(path: Path) -> bool | None:
-    """Return whether a run of a release up to 0.10.0 lives; None if we cannot see that."""
-    if (owner := ProcessId.read(path / "owner.json")) is not None:
-        return is_alive_anywhere(*owner)
-    # It was removing its directory, whose name begins with the process id. Other names are no runs.
-    pid = path.name.partition("-")[0]
-    return is_alive_anywhere(int(pid), None) if pid.isdigit() else True
 
 
 def _kill_hosts(path: Path) -> int:
