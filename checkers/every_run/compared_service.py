@@ -51,11 +51,16 @@ def judge_recorded_calls(checklist: Checklist) -> Iterator[Verdict]:
 
     yield from judge_checklist_items(service, checklist.partial_items)
     yield from report_what_was_not_compared(checklist)
-    if not service.has_served_again:
-        yield Rule.PROBABLE_MISTAKE.apply(
+    # In virtual time, a call before a brief fault may be as late as its healing.
+    last_fault = max((life.active[0] for life in service.faults if life.active), default=0)
+    is_later = (service.started_ns >= service.healed_ns) & (
+        service.history.invoke_index > last_fault
+    )
+    if not service.is_ok[is_later].any():
+        yield Rule.UNTESTED_RECOVERY.apply(
             figures(),
-            f"no recorded call succeeded after {service.quiet_periods[-1].after_fault}, so nothing "
-            "shows that the system kept its data and serves again: record reads after the fault",
+            f"no recorded call succeeded after {service.quiet_periods[-1].after_fault} was healed, "
+            "so nothing shows that the system kept its data and serves again",
         )
 
 

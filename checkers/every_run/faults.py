@@ -25,6 +25,7 @@ from splitbrain.core.fault_history import FaultLife, fault_lives
 from splitbrain.core.journal import FaultState
 from splitbrain.core.load_meter import NS
 from splitbrain.core.moves import describe_failed_move
+from splitbrain.core.reach import MAY_AVOID_FAULTS
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.script import TRANSCRIPT, read_transcript
 from splitbrain.core.value import Value
@@ -112,18 +113,20 @@ class Faults(DataclassChecker):
     ) -> Verdict:
         """Return the verdict after the rules for faults that took hold, but missed the system.
 
-        One unmet fault is normal, for example on an idle follower. But the user is warned if a kind
-        that was asked for by name was never met, or if no fault was. That is no more than a
-        warning, since a system may be right just because it never uses what the fault breaks.
+        One unmet fault is normal, for example on an idle follower. The user is warned if a kind
+        that was asked for by name was never met. If no fault was, the run has shown no more than
+        one without faults, and is unknown.
         """
         held = [life for life in lives if life.took_hold]
         met_kinds = {life.kind for life in held if not life.unmet and life.kind != BRANCH}
         is_chosen_by_user = self.written or TRANSCRIPT in evidence.facts
         first_by_kind = {life.kind: life for life in reversed(held) if life.unmet}
+        is_tested = met_kinds or evidence.facts.get(MAY_AVOID_FAULTS) is True
+        rule = Rule.PARTIAL_SCHEDULE if is_tested else Rule.UNMET_FAULTS
         for kind, life in sorted(first_by_kind.items()):
             is_named = is_chosen_by_user or kind in self.kinds
             if kind not in met_kinds and (is_named or not met_kinds):
-                verdict = Rule.PARTIAL_SCHEDULE.apply(verdict, describe_unmet_kind(life))
+                verdict = rule.apply(verdict, describe_unmet_kind(life))
         return Rule.PARTIAL_SCHEDULE.apply(verdict, *describe_spared_parts(held))
 
     def _describe_lacking_faults(self, evidence: Evidence, lives: Sequence[FaultLife]) -> list[str]:

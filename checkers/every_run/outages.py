@@ -136,11 +136,8 @@ def _report_unread_data(service: Service) -> Iterator[Verdict]:
 
     if service.final_record.unread_keys is not None:
         unread, written = service.final_record.unread_keys
-        # If no written key was read, the run is unknown. If only some were missed, it gets a
-        # warning.
-        rule = Rule.UNPROVED_OUTAGE if unread == written else Rule.OUTAGE_AT_END
         text = f"the final reads had no time for {unread:,} of {written:,} written keys"
-        yield rule.apply(figures(), f"{text}: use fewer keys, or raise --concurrency")
+        yield Rule.UNFINISHED_READS.apply(figures(), text)
 
 
 def _rank(service: Service, outage: Outage) -> _Rank:

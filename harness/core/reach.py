@@ -17,6 +17,9 @@ import msgspec
 from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.value import Value
 
+MAY_AVOID_FAULTS = "may_avoid_faults"
+"""The fact of a system whose task may be solved by never using what the faults break."""
+
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """How far one fault reached the system."""

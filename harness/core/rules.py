@@ -141,6 +141,9 @@ class Rule(Enum):
         "read at least {operations} times, but only keys that nobody wrote.",
         operations=20,
     )
+    UNFINISHED_READS = Row(
+        Stage.CHECKER, Action.DOUBT, "The final reads had no time for some of the written keys."
+    )
     UNREAD_SERVER = Row(
         Stage.CHECKER,
         Action.DOUBT,
@@ -188,6 +191,12 @@ class Rule(Enum):
         "all. Or a requested kind of fault, or a pause at a named pause point, never took hold.",
         share=0.5,
         faults=3,
+    )
+    UNMET_FAULTS = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "Faults took hold, but the system met none of them, as when it never writes to a full "
+        "disk.",
     )
     UNFINISHED_SCHEDULE = Row(
         Stage.CHECKER,
@@ -302,6 +311,11 @@ class Rule(Enum):
         gap_share=1 / 3,  # of the bound: how far apart failures "all through it" may be
         chance=1e-9,  # of a coincidence during the load; a hunt looks at millions of series
     )
+    UNTESTED_RECOVERY = Row(
+        Stage.CHECKER,
+        Action.DOUBT,
+        "A test records its own calls, and none succeeded after the last fault was healed.",
+    )
     EXPLAINED_OUTAGE = Row(
         Stage.CHECKER,
         Action.EXCUSE,
@@ -319,8 +333,8 @@ class Rule(Enum):
         Action.WARN,
         "Operations failed at the end, but were normal refusals (such as a sold-out item) or "
         "could not be retried. Or declared refusals stayed clearly more frequent than before the "
-        "faults. Or the final reads ran out of time. Or healthy nodes did not serve "
-        "during a fault, but `tolerates` is undeclared or the evidence is too weak.",
+        "faults. Or healthy nodes did not serve during a fault, but `tolerates` is undeclared or "
+        "the evidence is too weak.",
     )
     LASTING_DEGRADATION = Row(
         Stage.CHECKER,

@@ -212,6 +212,8 @@ class Checkpoint(msgspec.Struct, frozen=True, tag="checkpoint"):
 
     allows_stopped: bool = False
     """Whether nodes may be stopped, since a teardown and another checkpoint follow."""
+    only_heals: bool = False
+    """Whether the test has failed, so that the nodes are only made fit for its teardown."""
 
 
 class CheckpointResult(msgspec.Struct, frozen=True):

@@ -35,22 +35,17 @@ class PartEntries:
         self._warning_rules.update(result.warning_rules)
         self._objectives += result.objectives
 
-        passed = result.passed_checkers if result.has_history or result.doubts else [NO_HISTORY]
-        statuses = dict.fromkeys(passed, Status.VALID) | dict.fromkeys(
-            result.doubts, Status.UNKNOWN
-        )
+        passed = result.passed_checkers if result.has_history else [NO_HISTORY]
         status, reason = Status.VALID, "no anomaly up to the end of this test"
-        if result.doubts:
-            status, reason = Status.UNKNOWN, next(iter(result.doubts.values()))
-        elif not passed:
+        if not passed:
             status, reason = Status.UNKNOWN, "only the final phase of the cluster can judge it"
         return SuiteEntry(
             status=status,
             counts={},
             title=f"the shared cluster of `{fixture}`",
             reason=reason,
-            guarantees=drop_routine_checkers(statuses),
-            own_checkers=list_own_checkers([*result.passed_checkers, *result.doubts]),
+            guarantees=drop_routine_checkers(dict.fromkeys(passed, Status.VALID)),
+            own_checkers=list_own_checkers(result.passed_checkers),
             faults=dict(faults),
             outage_s=result.outage_s,
             objectives=result.objectives,

@@ -1,6 +1,6 @@
 """One cluster that tests share: what they have done with it, and who answers for its verdict."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -32,6 +32,12 @@ class SharedBlock:
     """Whether a test that is not expected to fail has used the cluster."""
     is_suspected: bool = False
     """Whether a checkpoint has found harm, which `last_test` has therefore done."""
+    has_dependent_teardown: bool = False
+    """Whether another fixture of several tests depends on it, and may use it in its teardown."""
+    failure: BaseException | None = None
+    """That of the test with which the cluster is to end, once other fixtures are torn down."""
+    is_in_doubt: bool = False
+    """Whether the current test is unknown, unless the teardown of its fixtures checks more."""
     fault_owners: dict[str, str] = field(default_factory=dict)
     """By the id of a fault, the name of the fixture that has injected it."""
     lost_faults: dict[str, str] = field(default_factory=dict)
@@ -50,7 +56,8 @@ class SharedBlock:
 
     @property
     def has_unchecked_steps(self) -> bool:
-        return self.block.is_open and self.block.step_count > self._checked_steps
+        has_new_steps = self.block.step_count > self._checked_steps
+        return self.block.is_open and self.failure is None and (has_new_steps or self.is_in_doubt)
 
     @property
     def has_new_faults(self) -> bool:
@@ -63,11 +70,19 @@ class SharedBlock:
         is_visible = item.nodeid.startswith(self.fixture.baseid)
         return self.block.is_open and is_visible and self.name in list_fixtures(item)
 
-    def begin_sharing(self) -> None:
-        """Note that the fixture has yielded, for `last_test`."""
+    def is_needed_by(self, fixture: pytest.FixtureDef[Any], item: pytest.Item) -> bool:
+        """Return whether a fixture of a test depends on the cluster, also through others."""
+        return self.name in _list_dependencies(fixture, item)
+
+    def begin_sharing(self, before_teardown: Callable[[SharedBlock], None]) -> None:
+        """Note that the fixture has yielded, for `last_test`.
+
+        before_teardown: is called after the fixtures that depend on this one have ended.
+        """
 
         def note_teardown() -> None:
             self.is_torn_down = True
+            before_teardown(self)
 
         self.request.addfinalizer(note_teardown)
         names = _list_dependencies(self.fixture, self.last_test)
@@ -105,15 +120,12 @@ class SharedBlock:
         for fault_id in self.fault_owners.keys() & result.healed:
             self.lost_faults[self.fault_owners[fault_id]] = fault_id
         self.is_suspected = result.suspicion is not None
+        self.is_in_doubt = bool(result.doubts)
         return result
 
     def is_verdict_of(self, item: pytest.Item) -> bool:
         """Return whether no test but this one, or others that may fail, can have done the harm."""
         return item is self.last_test and (self.is_suspected or not self.has_served_plain_test)
-
-    def expect_checkpoint(self) -> None:
-        """Have the current test take another checkpoint, even if it takes no more steps."""
-        self._checked_steps = -1
 
     def drop_reported(self, entry: SuiteEntry) -> SuiteEntry:
         """Return the entry of the whole run without what the rows of its tests already have."""

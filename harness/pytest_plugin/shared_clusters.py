@@ -3,10 +3,14 @@
 The problem: the block of such a fixture is left only after its last test. An anomaly would be an
 error of that teardown, and one test that breaks the cluster would fail all later ones.
 
-The method: each test ends with a checkpoint (`controller/script/checkpoints.py`). If the test has
-failed, or the checkpoint has a suspicion, the block is left at once, as if it stood in that test.
-So the test gets the verdict and the report. The fixture is then torn down early, and pytest sets it
-up anew for the next test.
+The method: each test ends with a checkpoint (`controller/script/checkpoints.py`). A test that
+would be unknown on a cluster of its own fails. If the test has failed, or the checkpoint has a
+suspicion, the block is left at once, as if it stood in that test. So the test gets the verdict and
+the report. The fixture is then torn down early, and pytest sets it up anew for the next test.
+
+But the other fixtures of a failed test may need the cluster for their teardown, as when they flush
+a database. It is then healed and *ends late*, after them. The test has its failure by then, so the
+run's report becomes a section of the teardown.
 
 This happens in the hook that makes a test's report. Only there is it known how the test has ended,
 since unittest and subtests raise nothing.
@@ -25,7 +29,8 @@ from splitbrain.pytest_plugin.guards import HOOKS, defer_guards
 from splitbrain.pytest_plugin.outcome import ENDS_OF_SESSION, continue_phase, is_skip
 from splitbrain.pytest_plugin.recording import RECORDING, Recording
 from splitbrain.pytest_plugin.shared_block import SharedBlock, find_definition, list_fixtures
-from splitbrain.pytest_plugin.steps.connection import SharingEndedError
+from splitbrain.pytest_plugin.steps.connection import CALLING_LINE, SharingEndedError
+from splitbrain.util.interruptions import is_from_signal_handler
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin.runner import Runner
@@ -34,7 +39,6 @@ if TYPE_CHECKING:
 __tracebackhide__ = True
 
 _NAME = "splitbrain-shared-clusters"
-_UNKNOWN = "on a cluster of its own, this test would be unknown"
 
 
 @dataclass(slots=True)
@@ -48,6 +52,10 @@ class _Test:
     """Whether one of its own fixtures may do something afterwards."""
     error: BaseException | None = None
     """Why it has failed, or else the first of its subtests."""
+    is_reported_as_failed: bool = False
+    """Whether the report of its call says so, which `xfail` prevents."""
+    shown_verdicts: list[BaseException | None] = field(default_factory=list)
+    """Those of the clusters that have ended late, which must not fail the test once more."""
 
 
 @dataclass(eq=False)
@@ -84,14 +92,18 @@ class SharedClusters:
         can_tear_down = (
             inspect.isgeneratorfunction(fixturedef.func) or "request" in fixturedef.argnames
         )
-        self._test.has_teardown |= can_tear_down and request.node is self._test.item
+        if can_tear_down and request.node is self._test.item:
+            self._test.has_teardown = True
+        elif can_tear_down:
+            for shared in self._shared:
+                shared.has_dependent_teardown |= shared.is_needed_by(fixturedef, self._test.item)
         value = yield
 
         known += [shared.block for shared in self._shared]  # of fixtures that it has asked for
         for block in self._list_open_blocks():
             if block not in known:
                 shared = SharedBlock(block, fixturedef, request, self._test.item)
-                shared.begin_sharing()
+                shared.begin_sharing(self._before_teardown)
                 self._shared.append(shared)
 
         for shared in self._shared:
@@ -153,6 +165,7 @@ class SharedClusters:
         used = self._list_used()
         report = yield
         is_marked = hasattr(report, "wasxfail")
+        self._test.is_reported_as_failed |= call.when == "call" and report.failed
         for shared in self._shared:
             if shared in used and call.when == "call" and not self._test.is_running:
                 shared.has_served_plain_test |= not is_marked
@@ -195,21 +208,54 @@ class SharedClusters:
     def _conclude(self) -> None:
         """Check the clusters of a test whose function is over, or end them if it has failed."""
         test = self._test
-        may_fail = test.item.get_closest_marker("xfail") is not None
-        if test.error is None:
-            with ExitStack() as checks:
-                for shared in self._list_used():
-                    is_last = not self._may_change_later(shared)
-                    checks.callback(
-                        self._check, shared, is_last=is_last, may_read=test.has_teardown
-                    )
-        elif may_fail:
+        with ExitStack() as steps:
             for shared in self._list_used():
-                if shared.has_served_plain_test:  # find out whether the harm is this test's
-                    shared.check(test.item, is_last=True)
-            self._end_all(test.error)
-        elif not test.item.config.getoption("usepdb", None):  # the debugger needs the cluster
-            self._end_all(test.error)
+                if test.error is None:
+                    is_last = not self._may_change_later(shared)
+                    steps.callback(self._check, shared, is_last=is_last, may_read=test.has_teardown)
+                else:
+                    steps.callback(self._end_after_failure, shared, test.error)
+
+    def _end_after_failure(self, shared: SharedBlock, error: BaseException) -> None:
+        """End a cluster of a failed test: now, or late if something may still need it."""
+        test = self._test
+        has_teardown = test.has_teardown or shared.has_dependent_teardown
+        can_go_on = shared.block.takes_steps and not is_from_signal_handler(error)
+        if test.item.get_closest_marker("xfail") is not None:  # which also covers the teardown
+            if shared.has_served_plain_test:  # find out whether the harm is this test's
+                shared.check(test.item, is_last=True)
+            self._end(shared, error)
+        elif test.item.config.getoption("usepdb", None):  # the debugger needs the faults too
+            shared.failure = error
+        elif has_teardown and can_go_on:
+            shared.failure = error
+            shared.block.heal_for_teardown(find_definition(test.item))
+        else:
+            self._end(shared, error)
+
+    def _before_teardown(self, shared: SharedBlock) -> None:
+        """Conclude the last test of a cluster, whose other fixtures have now ended."""
+        try:
+            if shared.is_in_doubt:
+                self._check_after_teardown(shared)
+        finally:
+            if shared.failure is not None and shared.block.is_open:
+                self._end_late(shared, shared.failure)
+
+    def _end_late(self, shared: SharedBlock, error: BaseException) -> None:
+        """End a cluster after the report of its test's failure, and add what the run has shown."""
+        test = self._test
+        note_count = len(getattr(error, "__notes__", ()))
+        try:
+            self._end(shared, error)
+            lines = getattr(error, "__notes__", ())[note_count:]
+        except AssertionError as verdict:
+            if not test.is_reported_as_failed:
+                raise
+            lines = [str(verdict)]
+        if test.is_reported_as_failed:
+            test.shown_verdicts.append(shared.block.raised_verdict)
+            test.item.add_report_section("teardown", "splitbrain", "\n".join(lines).strip("\n"))
 
     def _may_change_later(self, shared: SharedBlock) -> bool:
         """Return whether the teardown of the test's own fixtures may mend or harm a cluster."""
@@ -220,9 +266,7 @@ class SharedClusters:
         return has_own_faults or (shared.block.has_drivers and self._test.has_teardown)
 
     def _check_after_teardown(self, shared: SharedBlock) -> None:
-        if shared.block.is_open and self._test.error is not None:  # it was kept for the debugger
-            self._end(shared, self._test.error)
-        elif shared.has_unchecked_steps:
+        if shared.has_unchecked_steps:
             self._check(shared, is_last=True)
 
     def _check(self, shared: SharedBlock, *, is_last: bool, may_read: bool = False) -> None:
@@ -230,13 +274,15 @@ class SharedClusters:
         result = shared.check(self._test.item, is_last=is_last)
         if result.suspicion is not None:
             self._end(shared, None, f" ({result.suspicion})")
-        elif result.doubts and may_read:
-            shared.expect_checkpoint()
-        else:
+        elif not result.doubts:
             entry = shared.entries.summarize(result, shared.name, shared.block.run_path)
             _get_recording(self._test.item).add([entry])
-            if result.doubts:
-                defer_guards([f"{find_definition(self._test.item)}: {_UNKNOWN}: {entry.reason}"])
+        elif not may_read:
+            reason = next(iter(result.doubts.values()))
+            error = pytest.fail.Exception(f"unknown: {reason}", pytrace=False)
+            self._test.error = error
+            self._end_after_failure(shared, error)
+            raise error
 
     def _end_all(self, error: BaseException) -> None:
         with ExitStack() as ends:
@@ -247,13 +293,15 @@ class SharedClusters:
         shared.last_test = self._test.item
         culprit = f"{self._test.item.name}{why}"
         self._broken_by[shared.fixture, shared.request.node] = culprit
-        shared.block.end_sharing(culprit, error)
+        with CALLING_LINE.set(find_definition(self._test.item)):  # for an error without a line
+            shared.block.end_sharing(culprit, error)
 
     def _drop_ended(self, next_item: pytest.Item | None) -> None:
         with ExitStack() as teardowns:
             for shared in self._shared:
                 # pytest would end a replaced cluster only within the next test, and fail that.
-                if not shared.block.is_open or (next_item and shared.is_replaced_for(next_item)):
+                is_replaced = next_item is not None and shared.is_replaced_for(next_item)
+                if is_replaced or shared.failure is not None or not shared.block.is_open:
                     teardowns.callback(shared.tear_down)
 
     def _hand_over_runs(self, item: pytest.Item) -> None:
@@ -265,7 +313,8 @@ class SharedClusters:
                 _get_recording(item).add([shared.drop_reported(entry) if shared else entry])
             runner.recording.entries.clear()
             for verdict in runner.recording.take_verdicts():
-                _get_recording(item).note_verdict(verdict)
+                if verdict.error not in self._test.shown_verdicts:
+                    _get_recording(item).note_verdict(verdict)
 
     def _list_open_blocks(self) -> list[Block]:
         return [block for runner in self._runners for block in runner.unfinished.open_blocks]

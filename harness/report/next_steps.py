@@ -36,12 +36,15 @@ _CHANGES: Mapping[Rule, str] = {
     Rule.UNPROVED_BUILD: "use the home and options in `daemons` or `install`, or define `version`",
     Rule.MISSED_SCHEDULE: "correct the start or the target of the first fault that was missed",
     Rule.MISSED_FAULTS: "raise --time-limit, or remove from --nemesis what cannot take hold",
+    Rule.UNMET_FAULTS: "add a fault that hits what the system uses, or give it work meanwhile",
     Rule.TOO_LITTLE_LOAD: "raise --time-limit or --rate, so that more operations succeed",
     Rule.TOO_FEW_SAMPLES: "raise --time-limit or --rate, so that more requests are measured",
     Rule.UNREAD_WRITES: "let the workload read the keys that it writes",
+    Rule.UNFINISHED_READS: "use fewer keys, or raise --concurrency",
     Rule.UNREAD_SERVER: "let the load balancer send new connections to every server",
     Rule.SHORTENED_WAIT: "replay the run, which then waits for the whole settle_limit_s",
     Rule.UNPROVED_OUTAGE: "raise --time-limit or --rate, to see whether the outage lasts",
+    Rule.UNTESTED_RECOVERY: "heal the last fault, and then record reads until one succeeds",
     Rule.STILL_DRAINING: "lower --rate, or raise the system's recovery_bound_s",
     Rule.SKIPPED_COMMAND: "raise --time-limit, so that every command runs to its end",
     Rule.NO_GOAL_REACHED: "raise --time-limit, or check that the goals can be reached",
@@ -131,6 +134,7 @@ def _for_doubt(result: RunResult) -> str | None:
         doubts.DRIFT: "repeat the run without faults, to see whether the refusals come anyway",
         doubts.AFTER_LOAD: "raise the system's quota or rate limit, or let the client wait",
         doubts.NO_BASELINE: "start the first fault later, so that more operations come before it",
+        doubts.TEST_ENDED: "let the test go on recording calls until they succeed",
     }
     texts = [record.text for record in result.rules]
     return next((changes[doubt] for doubt in changes for text in texts if doubt in text), None)

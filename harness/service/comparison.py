@@ -25,6 +25,7 @@ What fails completely is the business of `checklist.py`, which needs only a few 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import product
 from typing import NamedTuple
 
 import numpy as np
@@ -35,7 +36,12 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import MIN_SAMPLES
 from splitbrain.service.chance import Shares, Tally, estimate_chance
 from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.kinds import MIN_ATTEMPTS, MIN_FAILURES_IN_A_ROW, UNUSUAL_CHANCE
+from splitbrain.service.kinds import (
+    LEAST_SAMPLE,
+    MIN_ATTEMPTS,
+    MIN_FAILURES_IN_A_ROW,
+    UNUSUAL_CHANCE,
+)
 from splitbrain.service.model import NEVER, Outage, QuietPeriod
 from splitbrain.service.servers import find_baseline
 
@@ -231,10 +237,24 @@ class Comparer:
             yield from self._describe_worst(worse, period, record.first_sample_ns)
             yield from self._find_declared_refusals(sample)
         elif service.facts.has_own_clients:
-            # The calls that a test records cannot go on, so their last part stands in.
-            last_part = np.array_split(self.select(period.from_ns, NEVER), PARTS)[-1]
-            worse = [found for found in self.compare(last_part) if found.is_worse]
+            worse = [it for it in self.compare(self._select_last_calls(period)) if it.is_worse]
             yield from self._describe_worst(worse, period, period.from_ns)
+
+    def _select_last_calls(self, period: QuietPeriod) -> Integers:
+        """Return the sample among the calls that a test has recorded, which cannot go on.
+
+        A test may repeat a call until the system is back, so a kind at a node counts only from its
+        first answer. The sample is the last part of the rest, and is larger if that has failures.
+        """
+        service = self._service
+        rows = self.select(period.from_ns, NEVER)
+        for kind, node in product(service.kind_masks, service.node_masks):
+            own = rows[service.select(kind, node)[rows]]
+            if len(answers := own[~self.has_failed[own]]):
+                rows = np.setdiff1d(rows, own[own < answers[0]])
+        last_part = np.array_split(rows, PARTS)[-1]
+        has_failures = self.has_failed[last_part].any()
+        return rows[-max(LEAST_SAMPLE, len(last_part)) :] if has_failures else last_part
 
     def find_late_outages(self, periods: Iterable[QuietPeriod]) -> Iterator[Outage]:
         """Yield where the load itself was clearly worse, beyond the bound and without a fault."""

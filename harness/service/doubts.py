@@ -41,6 +41,7 @@ from splitbrain.service.refusals import may_be_removed
 from splitbrain.service.servers import may_have_swapped_parts
 
 ENDED_EARLY = "the run could not go on trying for the recovery bound"
+TEST_ENDED = "the test ended within that bound: go on recording calls until they succeed"
 _DECLARE_REFUSALS = (
     "that may be a proper answer: if so, return `Ok(applied=False)`; if not, declare the "
     'operation, as in `Function(name="{kind}", writes=True)`'
@@ -191,7 +192,7 @@ def find_doubt(run: Circumstances, outage: Outage) -> str | None:
     """
     service = run.service
     if not outage.outlasts_bound:
-        return ENDED_EARLY
+        return TEST_ENDED if service.facts.has_own_clients else ENDED_EARLY
     if outage.is_stuck_lock:  # a lock is still refused after its confirmed release
         return guess_cause(run, outage) or _doubt_lock(service, outage)
     return (

@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 from splitbrain.core.columns import Booleans
 from splitbrain.core.rules import Rule
-from splitbrain.core.script import read_transcript
 from splitbrain.service import legacy, refusals
 from splitbrain.service.model import Outage, Service
 from splitbrain.service.node_events import NodeEvents
@@ -111,12 +110,6 @@ def _follows_declared_removal(run: Circumstances, outage: Outage) -> bool:
     return bool(run.is_removed[outage.rows[-1]])
 
 
-def _has_too_short_baseline(run: Circumstances, outage: Outage) -> bool:
-    """Return whether a test of steps began its faults too early to tell new failures from old."""
-    is_test = read_transcript(run.service.evidence.facts) is not None
-    return is_test and outage.chance > Rule.UNPROVED_OUTAGE["false_alarms"]
-
-
 EXEMPTIONS = (
     Exemption(
         _is_node_exempt,
@@ -140,18 +133,6 @@ EXEMPTIONS = (
         lambda run, _: run.service.may_need_stopped_nodes,
         Rule.OUTAGE_AT_END,
         "the test left more nodes stopped than `tolerates` covers",
-        is_for_shares=True,
-    ),
-    Exemption(
-        lambda run, outage: run.service.facts.has_own_clients and not outage.outlasts_bound,
-        Rule.PROBABLE_MISTAKE,
-        "the test ended within that bound: go on recording calls until they succeed",
-        is_for_shares=True,
-    ),
-    Exemption(
-        _has_too_short_baseline,
-        Rule.PROBABLE_MISTAKE,
-        "that may be usual: to find out, let more operations come before the first fault",
         is_for_shares=True,
     ),
 )

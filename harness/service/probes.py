@@ -17,6 +17,7 @@ Variables such as `is_kind` are masks, with one element for each row of the hist
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import cycle, islice
 
 import numpy as np
 
@@ -156,7 +157,12 @@ def has_plain_writes(service: Service) -> bool:
 
 
 def plan_sample(
-    run: Circumstances, sizes: Mapping[str, int], *, has_load: bool, spares_keys: bool
+    run: Circumstances,
+    sizes: Mapping[str, int],
+    *,
+    has_load: bool,
+    spares_keys: bool,
+    repeats: bool = False,
 ) -> list[Probe]:
     """Return probes for what the load has not reached. Any first part covers all nodes evenly.
 
@@ -167,6 +173,7 @@ def plan_sample(
     has_load: whether the load has been a sample of the keys that it used since healing.
     spares_keys: write only to those keys. If the replicas of another key differ, a write would
         remove that difference before a dump can show it.
+    repeats: follow each operation several times if there are too few, as in a short test.
     """
     service = run.service
     nodes = [*run.nodes.expected_to_serve]
@@ -184,6 +191,8 @@ def plan_sample(
         suspects = _sample(_find_last_on_each_key(service, failed), EXAMPLES)
         # Each stretch of a sample has other examples, since the history has grown.
         rows = _sample(np.flatnonzero(is_example), size * len(nodes), seed=len(is_kind))
+        if repeats:
+            rows = [*islice(cycle(rows), size * len(nodes))]
         for turn, row in enumerate(rows):
             example = suspects[turn // 4 % len(suspects)] if suspects and turn % 4 else row
             probe = Probe(kind, [service.get_invocation(example)], nodes[turn % len(nodes)])

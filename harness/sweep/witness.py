@@ -18,6 +18,8 @@ from typing import Any
 from msgspec import structs
 
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
+from splitbrain.core.rules import Action, Rule
+from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.store.sweep_file import Outcome, Try
@@ -137,7 +139,12 @@ class Witness:
             return bool(self._block.__exit__(None, error, None))
         except AssertionError as verdict:
             checked = self._block.result
-            if verdict is not self._block.raised_verdict or not self._is_excused(checked):
+            if verdict is not self._block.raised_verdict:
+                raise
+            # The sweep has placed the fault, so the test cannot be asked to record calls after it.
+            if self.job.has_fault and _lacks_only_later_calls(checked.result):
+                return False
+            if not self._is_excused(checked):
                 raise
             # The excused anomalies must not hide that a checker could not decide.
             if error is None and any(
@@ -321,6 +328,13 @@ class _StandIn:
 
     def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
         return self._witness.leave(error)
+
+
+def _lacks_only_later_calls(run: RunResult) -> bool:
+    """Return whether a run would be valid if a recorded call had followed its last fault."""
+    rules = {Rule.named(record.rule) for record in run.rules}
+    doubts = {rule for rule in rules if rule.value.action in (Action.DOUBT, Action.WITHDRAW)}
+    return run.status is Status.UNKNOWN and doubts == {Rule.UNTESTED_RECOVERY}
 
 
 def _describe_miss(raised: _Raised | None, *, is_verdict: bool, run: str | None) -> Try:

@@ -126,17 +126,22 @@ class PartJudge:
         """Yield each checker that would make the test unknown on a cluster of its own, and why."""
         has_final_reads = Facts(part.own.facts).has_workload
         for name, verdict in alone.items():
-            if verdict.status is not Status.UNKNOWN or not verdict.judges or name == "recovery":
+            if verdict.status is not Status.UNKNOWN or not verdict.judges:
                 continue
+            if name == "recovery" and has_final_reads:
+                continue  # the checkpoint has tested that by itself
             if could_not_check(verdict):
                 continue  # it may only lack the earlier tests; if not, the whole run says so
             checker = self._by_name[name]
             needs_no_final_reads = checker.relies_on_final_reads is False or in_run[name].valid
+            # A node that is stopped for good counts as healed only when the run ends.
+            unhealed = {it.text for it in verdict.rules if it.rule == str(Rule.UNCERTAIN_HEALING)}
             # A test need not write if it reads what its fixture or an earlier test has written.
             reasons = [
                 reason
                 for reason in verdict.reasons
-                if not (reason.startswith(CHANGED_NOTHING) and part.has_context)
+                if reason not in unhealed
+                and not (reason.startswith(CHANGED_NOTHING) and part.has_context)
             ]
             if reasons and (needs_no_final_reads or not has_final_reads):
                 yield name, reasons[0]

@@ -25,6 +25,7 @@ from splitbrain.core.host import Host, Topology
 from splitbrain.core.member_values import collect_promises
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.options import options_of
+from splitbrain.core.reach import MAY_AVOID_FAULTS
 from splitbrain.core.system import DaemonSpec, LogLines, System
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.client.connected_client import client_for
@@ -128,7 +129,8 @@ class Maelstrom(System):
         """Maelstrom asks only for isolation, so nodes that pass there may stay diverged."""
         # Maelstrom checks only the isolation of transactions, not that they reach every node. Our
         # checkers must not demand that either, or programs that pass in Maelstrom could fail here.
-        return {**collect_promises(self), REPLICATES_TRANSACTIONS: False}
+        # Likewise, some exercises are solved by nodes that never talk, which no partition can hit.
+        return {**collect_promises(self), REPLICATES_TRANSACTIONS: False, MAY_AVOID_FAULTS: True}
 
     @classmethod
     def option_classes(cls) -> list[type]:

@@ -14,6 +14,7 @@ from splitbrain.core.simulated import Booted, OnlySimulated, RequestedBytes, Ste
 
 BOUND_S = 3.0
 SERVERS = ("n1", "n2", "n3")
+GREETING_NS = 200_000_000
 NODES = len(SERVERS)
 SHARDS = 3
 SYMPTOMS = ("error", "timeout", "refusal", "not-applied", "malformed")
@@ -138,7 +139,7 @@ class DefectiveStore(OnlySimulated):
     def boot(self, node, topology, disk, moment, number):
         if number > 1 and self._restarted_ns is None:
             self._restarted_ns = moment.wall_ns
-        return Booted(life=_Node(node, self._perform), disk=disk)
+        return Booted(life=_Node(node, self._perform, topology.nodes), disk=disk)
 
     def _is_defective(self, now_ns) -> bool:
         return self._defect.is_active(self._restarted_ns, now_ns)
@@ -169,8 +170,9 @@ class DefectiveStore(OnlySimulated):
 
 
 class _Node:
-    def __init__(self, name, perform):
-        self.name, self.perform = name, perform
+    def __init__(self, name, perform, peers=()):
+        self.name, self.perform, self.peers = name, perform, peers
+        self.greeted_ns = None
 
     def handle(self, moment, events=()):
         replies = []
@@ -179,7 +181,14 @@ class _Node:
                 reply = self.perform(moment.wall_ns, self.name, **json.loads(event.payload))
                 if reply is not None:
                     replies.append((event.token, json.dumps(reply).encode()))
-        return Step(replies=replies)
+        return Step(sends=self._greet_peers(moment) if replies else (), replies=replies)
+
+    def _greet_peers(self, moment):
+        """Send a message now and then, since a run whose faults met nothing is unknown."""
+        if self.greeted_ns is not None and 0 <= moment.now_ns - self.greeted_ns < GREETING_NS:
+            return ()
+        self.greeted_ns = moment.now_ns
+        return [(peer, b"hello") for peer in self.peers if peer != self.name]
 
     start = stop = persisted = handle
 

@@ -14,7 +14,9 @@ class _LoggingNode(_Node):
 
     def handle(self, moment, events=()):
         step = super().handle(moment, events)
-        return Step(replies=step.replies, writes=b"answered\n" * len(step.replies))
+        return Step(
+            sends=step.sends, replies=step.replies, writes=b"answered\n" * len(step.replies)
+        )
 
     start = stop = persisted = handle
 
@@ -35,7 +37,8 @@ class PartlyBrokenStore(DeployedStore):
 
     def boot(self, *arguments):
         booted = super().boot(*arguments)
-        return replace(booted, life=_LoggingNode(booted.life.name, self._perform))
+        life = booted.life
+        return replace(booted, life=_LoggingNode(life.name, self._perform, life.peers))
 
     def survives_corruption(self, topology):
         return True

@@ -113,11 +113,12 @@ def test_retried_writes_are_read_again(workload):
     assert not names(run_of("DropsWrites", workload, retries=False, **ONE_NODE))
 
 
-def test_final_reads_that_run_out_of_time_say_so(monkeypatch):
+def test_final_reads_that_run_out_of_time_leave_the_run_unknown(monkeypatch):
     monkeypatch.setattr("splitbrain.controller.final.final_phase.FINAL_LIMIT_S", 0.005)
     monkeypatch.setattr("splitbrain.controller.final.final_phase.FINAL_SHARE", 0)
     run = run_of("Healthy", "DeclaredShop", parameters={"new_keys": True})
-    assert any("the final reads had no time for" in warning for warning in run.warnings)
+    assert run.status == "unknown"
+    assert "unfinished-reads" in {record.rule for record in run.rules}
     assert not names(run)
 
 

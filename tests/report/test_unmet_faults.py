@@ -5,10 +5,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from recovery import order_store
+import sickly_store
 
 from splitbrain.analysis.suspects import likeliest
+from splitbrain.checkers.every_run.faults import Faults
 from splitbrain.cli.main import run_command
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.journal import FaultState
 from splitbrain.core.reach import Reach
@@ -20,12 +22,12 @@ WHY = "no message between nodes was affected"
 
 @pytest.mark.thorough
 def test_a_partition_of_nodes_that_never_talk_is_not_met(tmp_path: Path, capsys):
-    words = ["run", "--system", f"{order_store.__file__}:Healthy", "--cluster", "sim"]
+    words = ["run", "--system", f"{sickly_store.__file__}:SicklyStore", "--cluster", "sim"]
     words += ["--nodes", "3", "--nemesis", "partition", "--time-limit", "4", "--rate", "50"]
-    assert run_command([*words, "--seed", "1", "--store", str(tmp_path), "--json"]) == 0
+    assert run_command([*words, "--seed", "1", "--store", str(tmp_path), "--json"]) == 2
     result = json.loads(capsys.readouterr().out)
     assert {fault["met"] for fault in result["faults"]} == {0}
-    assert f"the system met no fault of the kind 'partition': {WHY}" in str(result["warnings"])
+    assert f"the system met no fault of the kind 'partition': {WHY}" in str(result["rules"])
 
     page = (Path(result["path"]) / "report.html").read_text(encoding="utf-8")
     assert f"not met: {WHY}" in page
@@ -37,6 +39,22 @@ def test_a_partition_of_nodes_that_never_talk_is_not_met(tmp_path: Path, capsys)
 def held(kind: str, met: int, *spared: str) -> FaultLife:
     reach = Reach(met=met, counted="packet", spared=spared)
     return FaultLife(id=kind, kind=kind, state=FaultState.HEALED, active_ns=1, reach=reach)
+
+
+@pytest.mark.parametrize(
+    ("lives", "facts", "rules"),
+    [
+        ([held("dns", 0), held("disk", 0)], {}, {"unmet-faults"}),
+        ([held("dns", 0), held("dns", 1)], {}, set()),
+        ([held("dns", 0), held("disk", 1)], {}, {"partial-schedule"}),
+        ([held("dns", 0)], {"may_avoid_faults": True}, {"partial-schedule"}),
+    ],
+)
+def test_a_run_is_unknown_only_if_it_met_no_fault(monkeypatch, lives, facts, rules):
+    monkeypatch.setattr("splitbrain.checkers.every_run.faults.fault_lives", lambda _: lives)
+    verdict = Faults(kinds=["dns"]).check(Evidence(faults=(), facts=facts))
+    assert {record.rule for record in verdict.rules} == rules
+    assert verdict.valid == ("unmet-faults" not in rules)
 
 
 @pytest.mark.parametrize(("met", "suspects"), [(0, []), (1, ["partition"])])

@@ -5,10 +5,25 @@ from contextlib import nullcontext, suppress
 
 import pytest
 from recovery import hurried_stores
-
-from splitbrain import GuardWarning
+from sickly_store import SicklyStore
 
 pytestmark = pytest.mark.thorough
+
+
+class Leaky(SicklyStore):
+    """Fails every fourth request while it is `leaky`; or else one in twenty is `usual`."""
+
+    requests = 0
+
+    def __init__(self, *, illness="none", for_s=0.0):
+        super().__init__(illness=illness, for_s=for_s)
+        self.facts["followers_refuse"] = illness == "failover"
+
+    def refusal(self, illness, node, f):
+        self.requests += 1
+        every = 20 if self.illness == "usual" else 4 if illness == "leaky" else None
+        is_refused = every and self.requests % every == 0
+        return "pool exhausted" if is_refused else super().refusal(illness, node, f)
 
 
 @pytest.fixture
@@ -36,23 +51,43 @@ def test_the_other_nodes_are_compared_if_the_loss_is_tolerated(
     assert share or ("not_compared" not in cluster.result.verdicts["recovery"].stats) == is_compared
 
 
-def test_a_test_of_a_few_steps_gets_no_sample(start_store):
-    with start_store("Healthy", workload="register", load=False) as cluster:
-        assert cluster.client("n1").write("k", 1).is_ok
-        cluster.kill("n2").heal()
-    assert len(cluster.result.history) < 30
-    assert "not_compared" in cluster.result.verdicts["recovery"].stats
+@pytest.mark.parametrize("illness", ["none", "failover", "leaky"])
+def test_a_few_steps_without_a_load_are_followed_by_a_sample(runner, illness):
+    outcome = pytest.raises(AssertionError, match=r"^unknown: .* 0 of 2 before the faults")
+    arguments = {"options": {"illness": illness, "for_s": 1000}, "nodes": 2, "load": False}
+    with (
+        outcome if illness == "leaky" else nullcontext(),
+        runner.start(system=Leaky, workload="register", **arguments) as cluster,
+    ):
+        for value in (1, 2):
+            assert cluster.client("n1").write("k", value)
+        cluster.kill("n1").heal()
+    assert {op.key for op in cluster.result.history} == {"k"}  # the load has never run
+
+
+@pytest.mark.parametrize(("illness", "verdict"), [("usual", None), ("leaky", "^invalid")])
+def test_a_fault_in_the_first_step_has_a_baseline(runner, illness, verdict):
+    arguments = {"options": {"illness": illness, "for_s": 1000}, "nodes": 2}
+    with (
+        pytest.raises(AssertionError, match=verdict) if verdict else nullcontext(),
+        runner.start(system=Leaky, workload="register", **arguments) as cluster,
+    ):
+        cluster.kill("n1").heal()
+    assert "not_compared" not in cluster.result.verdicts["recovery"].stats
 
 
 @pytest.mark.parametrize(
-    ("later_calls", "fails", "outcome"),
+    ("later_calls", "verdict"),
     [
-        (50, False, nullcontext()),
-        (50, True, pytest.raises(AssertionError, match="no-recovery")),
-        (0, False, pytest.warns(GuardWarning, match="record reads after the fault")),
+        ("+" * 50, None),
+        ("-" * 8 + "+", None),  # as in a wait for the system to be back
+        ("-" * 50, "no-recovery"),
+        ("++-" * 4, "^unknown: 33% of the write operations still failed"),
+        ("", "^unknown: no recorded call succeeded after kill-1 was healed"),
     ],
 )
-def test_recorded_calls_are_compared(start_store, later_calls, fails, outcome):
+def test_recorded_calls_are_compared(start_store, later_calls, verdict):
+    outcome = pytest.raises(AssertionError, match=verdict) if verdict else nullcontext()
     numbers = itertools.count(1)
 
     def write(cluster, *, is_refused):
@@ -66,7 +101,6 @@ def test_recorded_calls_are_compared(start_store, later_calls, fails, outcome):
             write(cluster, is_refused=False)
         with cluster.record("read", "k") as read:
             read.result = 25
-        cluster.sleep(0.1)  # or, in virtual time, the read would be as late as the healing
         cluster.kill("n1").heal()
-        for _ in range(later_calls):
-            write(cluster, is_refused=fails)
+        for call in later_calls:
+            write(cluster, is_refused=call == "-")

@@ -121,6 +121,35 @@ def test_finishes(cluster, cut):
 def test_loses_its_teardown(cluster, tidy):
     cluster.finish()
 """
+LATE_END = """
+@pytest.fixture(scope="module")
+def schema(cluster):
+    yield
+    flush(cluster, "schema")
+
+@pytest.fixture
+def rows(cluster, request):
+    yield
+    flush(cluster, request.node.name)
+
+def flush(cluster, name):
+    cluster.wait_until(lambda: cluster.client("n1").read("setup").result == 1)
+    with open("flushed", "a") as file:
+        print(name, file=file)
+
+def test_leaves_a_fault(cluster, rows):
+    cluster.kill("all")
+    assert False
+
+def test_has_an_anomaly(cluster, rows):
+    old = cluster.leader()
+    with cluster.partition(old):
+        assert cluster.client(cluster.wait_for_leader(other_than=old)).write("k", 2)
+        assert cluster.client(old).read("k").result == 2
+
+def test_last(schema):
+    raise ValueError
+"""
 FAULT_OF_A_CLASS = """
 @pytest.fixture(scope="class")
 def one_down(cluster):
@@ -249,6 +278,17 @@ def test_fixtures_clean_up_quietly_after_a_test_has_ended_their_cluster(tmp_path
     lost = ["loses_its_teardown PASSED", "loses_its_teardown ERROR"]
     assert list_outcomes(output) == ["fails FAILED", "finishes PASSED", *lost], output
     assert "ended with test_loses_its_teardown (the test has called finish())" in output
+
+
+@pytest.mark.thorough
+def test_the_cluster_of_a_failed_test_ends_after_its_other_fixtures(tmp_path):
+    output = run_pytest(tmp_path, FIXTURE + LATE_END)
+    expected = ["leaves_a_fault FAILED", "has_an_anomaly FAILED", "last FAILED"]
+    assert list_outcomes(output) == expected, output
+    flushed = (tmp_path / "flushed").read_text().split()
+    assert flushed == ["test_leaves_a_fault", "test_has_an_anomaly", "schema"]
+    assert re.search(r"Captured splitbrain teardown -+\nthe run is invalid: stale-read", output)
+    assert "3 runs" in output
 
 
 @pytest.mark.thorough

@@ -44,14 +44,11 @@ class TestParts:
         record(checked, "write", "k", 1)
         record(checked, "read", "k", 1)
 
-    def test_only_writes(self, checked):
-        record(checked, "write", "k", 2)
-
     def test_reads_in_its_teardown(self, checked, read_back):
         record(checked, "write", "late", 1)
 
     def test_reads_an_earlier_write(self, checked):
-        record(checked, "read", "k", 2)
+        record(checked, "read", "k", 1)
 
     def test_begins_anew(self, checked):
         checked.reset_history()
@@ -64,6 +61,26 @@ class TestParts:
     def test_next(self, checked):
         record(checked, "write", "k", 1)
         record(checked, "read", "k", 1)
+
+    def test_only_writes(self, checked):
+        record(checked, "write", "k", 2)
+
+class TestLast:
+    def test_before(self, checked):
+        record(checked, "write", "k", 1)
+        record(checked, "read", "k", 1)
+
+    def test_reads_nothing_after_a_kill(self, checked, tmp_path):
+        record(checked, "write", "k", 2)
+        record(checked, "read", "k", 2)
+        checked.kill("n1")
+
+    def test_after(self, checked):
+        record(checked, "write", "k", 1)
+        record(checked, "read", "k", 1)
+
+    def test_only_writes_before_its_teardown(self, checked, tmp_path):
+        record(checked, "write", "k", 2)
 """
 WARNINGS = """
 from splitbrain import Nemesis
@@ -85,8 +102,11 @@ class TestWarnings:
         with loaded.inject(Unproved, "n1", require_proof=False):
             loaded.wait_for_operations(20)
 
+    def test_leaves_the_load_no_time(self, loaded):
+        assert loaded.client(loaded.leader()).write("k", 1)
+
     def test_last(self, loaded):
-        loaded.wait_for_operations(20)
+        pass
 
 idle = share(system="raft", nodes=3, load=False)
 
@@ -195,18 +215,20 @@ def find_link(folder, test):
 def test_each_test_has_the_verdict_and_the_steps_of_its_part(session):
     folder, output = session
     not_valid = {name: row for name, row in list_rows(output).items() if row != "VALID"}
-    assert not_valid == {"only_writes": "UNKNOWN", "misses_an_earlier_write": "INVALID"}, output
-    assert "1 failed, 6 passed" in output
-    assert re.search(r"test_only_writes\n +warning: .* would be unknown: no read", output)
+    unknown = ["only_writes", "reads_nothing_after_a_kill", "only_writes_before_its_teardown"]
+    expected = {"misses_an_earlier_write": "INVALID", **dict.fromkeys(unknown, "UNKNOWN")}
+    assert not_valid == expected, output
+    assert "2 failed, 9 passed, 2 errors" in output
+    assert re.search(r"FAILED \S+test_only_writes - Failed: unknown: no read", output)
 
-    run, position = find_link(folder, "test_only_writes")
+    run, position = find_link(folder, "test_reads_an_earlier_write")
     transcript = read_transcript(show_path(run).evidence.facts)
     part, following = transcript.parts[position:][:2]
-    assert part.test.endswith("::test_only_writes")
+    assert part.test.endswith("::test_reads_an_earlier_write")
     assert part.begin_ns <= part.end_ns <= following.begin_ns
     assert [step.text for step in transcript.steps[part.first_step : following.first_step]] == [
-        'write "k"',
-        "acknowledged",
+        'read "k"',
+        "returned 1",
     ]
     assert transcript.parts[-1].end_ns is None
 
@@ -214,11 +236,10 @@ def test_each_test_has_the_verdict_and_the_steps_of_its_part(session):
 @pytest.mark.browser
 @pytest.mark.thorough
 def test_a_row_opens_the_part_of_its_test(session, browser):
-    run, position = find_link(session[0], "test_only_writes")
+    run, position = find_link(session[0], "test_reads_an_earlier_write")
     browser.open(f"{(run / 'report.html').as_uri()}#test={position}")
     text = browser.text("body")
-    assert browser.driver.title == "passed: TestParts::test_only_writes"
-    assert "Checkers: unknown" in text
+    assert browser.driver.title == "passed: TestParts::test_reads_an_earlier_write"
     assert "stale-read" not in text  # which a later test has met
     steps = browser.run("return [...document.querySelectorAll('li[data-position]:not([hidden])')]")
     assert len(steps) == 1  # although other tests have run the same line
@@ -233,9 +254,12 @@ def test_a_row_opens_the_part_of_its_test(session, browser):
 def test_a_warning_stands_only_in_the_row_of_its_test(tmp_path):
     output = run_pytest(tmp_path, WARNINGS)
     warnings = output.partition("splitbrain warnings")[2].partition("= splitbrain =")[0]
-    assert re.findall(r"::(\w+)\n", warnings) == ["test_sleeps", "test_injects"], output
+    assert re.findall(r"::(\w+)\n", warnings) == ["test_injects"], output
     assert "proved none of its faults" in warnings
-    assert "would be unknown: no operations succeeded" in warnings
+    assert re.findall(r"^FAILED \S+::(\w+) - Failed: unknown", output, re.MULTILINE) == [
+        "test_sleeps"
+    ]
+    assert "1 failed, 5 passed" in output
 
 
 @pytest.mark.thorough

@@ -161,8 +161,16 @@ class Prober:
         self, run: Circumstances, sizes: Mapping[str, int], *, has_load: bool
     ) -> list[Probe]:
         """Return the direct probes for what the load has not reached; see `probes.plan_sample`."""
-        sample = probes.plan_sample(run, sizes, has_load=has_load, spares_keys=self.spares_keys)
+        repeats = self._experiment.plan.script is not None and not has_load
+        sample = probes.plan_sample(
+            run, sizes, has_load=has_load, spares_keys=self.spares_keys, repeats=repeats
+        )
         return [*filter(self._is_direct, sample)]
+
+    def needs_load_for(self, run: Circumstances, sizes: Mapping[str, int]) -> bool:
+        """Return whether a sample has operations that only the load can send."""
+        sample = probes.plan_sample(run, sizes, has_load=False, spares_keys=False)
+        return not all(map(self._is_direct, sample))
 
     def attempt_once(self, direct: Sequence[Probe], limit_s: float, interval_ns: int) -> None:
         """Attempt each probe once, until the time is up. interval_ns: 0 to be quick."""

@@ -7,8 +7,12 @@ The method: the same clients send the further stretches that `sample_search.py` 
 
 The same search is then made for the keys that the load has not used since the last healing. Its
 stretches are probes (see `service/probes.py`). They also stand in for a load that cannot go on.
+
+A test without a load is sampled by probes that follow its own operations, however few those were.
+The load would be no fair sample: its clients may conflict, which the test's never did.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -23,6 +27,7 @@ from splitbrain.controller.final.sample_search import (
     NextStretch,
     SampleSearch,
 )
+from splitbrain.core.load_meter import NS
 from splitbrain.core.script import read_transcript
 from splitbrain.service import legacy
 from splitbrain.service.comparison import CLIENT_SAMPLE
@@ -31,6 +36,9 @@ from splitbrain.service.kinds import LEAST_SAMPLE
 from splitbrain.service.model import Service
 from splitbrain.service.probes import Probe, list_kinds_to_retry
 from splitbrain.service.record import FinalRecord
+
+STEP_INTERVAL_NS = NS // 100
+"""The least time between two unhurried operations that follow those of a test without a load."""
 
 type Stretch = Callable[[], AbstractContextManager[None]]
 """Returns the context in which the final phase lets some operations be sent."""
@@ -60,13 +68,18 @@ class Sampler:
         is_sampled = not (experiment.workload_with_clients or legacy.skips_retries(experiment.plan))
         self._sizes = _choose_sizes(service, self._effort.size) if is_sampled else {}
         self._is_as_before = True
-        self.keeps_clients = self._is_load_due = bool(self._sizes) and service.had_faults
+        script = experiment.plan.script
+        self._lacks_load = script is not None and not script.has_load
+        self._uses_load = service.had_faults and (
+            not self._lacks_load or self.prober.needs_load_for(Circumstances(service), self._sizes)
+        )
+        self.keeps_clients = self._is_load_due = bool(self._sizes) and self._uses_load
         """Whether the clients must stay those of the load, because it has yet to go on."""
 
         # Usual refusals say nothing about haste. They may be conflicts, which haste would multiply.
         self._has_usual_refusals = service.has_many_refusals(service.select_usual(None))
         self.brake = Brake(
-            service.usual_interval_ns if is_sampled and not self._has_usual_refusals else 0,
+            self._choose_interval_ns(service) if is_sampled and not self._has_usual_refusals else 0,
             len(service.node_masks),
         )
 
@@ -116,7 +129,7 @@ class Sampler:
         """Take the samples that are still due; return whether the system serves as before."""
         # The load would overwrite the keys whose replicas a dump is to compare.
         spares_load = self._is_load_due and self.prober.spares_keys and self.prober.direct_kinds
-        has_load = self._service.had_faults and self.prober.can_resume and not spares_load
+        has_load = self._uses_load and self.prober.can_resume and not spares_load
         if self._is_load_due and has_load:
             self.sample_load(stretch)
         if self._is_as_before and not (has_load and self._effort is IN_HUNT):
@@ -136,9 +149,18 @@ class Sampler:
             if self.must_end() or not (probes := plan(search.service)[:operations]):
                 break
             with stretch():
-                interval_ns = 0 if is_hurried else search.service.usual_interval_ns
+                interval_ns = 0 if is_hurried else self._choose_interval_ns(search.service)
                 self.prober.attempt_once(probes, limit_s, interval_ns)
         self._conclude(search)
+
+    def _choose_interval_ns(self, service: Service) -> int:
+        """Return the time between two operations that are not hurried."""
+        if not self._lacks_load:
+            return service.usual_interval_ns
+        # A few steps have no rate: they may come in a burst, or with a whole fault between them.
+        has_rate = service.is_before_faults.sum() >= LEAST_SAMPLE
+        planned_ns = int(NS / (self.experiment.plan.rate_hz or math.inf))
+        return max(STEP_INTERVAL_NS, planned_ns, service.usual_interval_ns if has_rate else 0)
 
     def _begin_search(self) -> SampleSearch:
         return SampleSearch(
@@ -168,16 +190,19 @@ class Sampler:
 def _choose_sizes(service: Service, most: int) -> Mapping[str, int]:
     """Return how many attempts each node needs, for each kind of the load.
 
-    A short load needs down to a third of `most`. A test of steps gets no more operations than it
-    has asked for, and none if those were too few to compare. Without faults there is nothing to
-    compare, and probes only find the keys that keep failing.
+    A short load needs down to a third of `most`. Beyond that, a test of steps gets no more
+    operations than it has asked for. Without faults there is nothing to compare, and probes only
+    find the keys that keep failing. A test of a few steps then gets none.
     """
     counts = {
         kind: int(service.is_in_load[is_kind].sum())
         for kind, is_kind in list_kinds_to_retry(service)
         if service.had_faults or service.shows_outage[is_kind].any()
     }
-    if read_transcript(service.evidence.facts) is None:
-        return {kind: min(most, max(most // 3, count)) for kind, count in counts.items() if count}
-    sizes = {kind: min(most, count // len(service.node_masks)) for kind, count in counts.items()}
-    return sizes if sum(counts.values()) >= LEAST_SAMPLE else {}
+    if read_transcript(service.evidence.facts) is not None:
+        if not service.had_faults and sum(counts.values()) < LEAST_SAMPLE:
+            return {}
+        counts = {
+            kind: math.ceil(count / len(service.node_masks)) for kind, count in counts.items()
+        }
+    return {kind: min(most, max(most // 3, count)) for kind, count in counts.items() if count}

@@ -19,6 +19,7 @@ from dataclasses import dataclass, replace
 from splitbrain.controller.clients.event_interpreter import EventInterpreter
 from splitbrain.controller.experiment import Experiment
 from splitbrain.controller.faults.pacer import Pacer, Waiting
+from splitbrain.controller.final.sample_search import NextStretch
 from splitbrain.controller.script.client_steps import ClientSteps
 from splitbrain.controller.script.part_reader import PartReader
 from splitbrain.controller.script.service_sample import ServiceSample
@@ -33,6 +34,7 @@ from splitbrain.core.value import Value, canonical
 KEYS_READ = 50
 """How many of the keys that tests have written last are read. The final phase reads all."""
 RETRY_S = 0.1
+_LOAD_OF_OWN_START = NextStretch(operations=100, limit_s=1, is_hurried=False)
 _DISTURBING_STEPS = (Inject, StartNodes, PutFile, RunCommand)
 
 
@@ -98,6 +100,14 @@ class Checkpoints:
                 return CheckpointResult(suspicion=suspicion)
         self._sample.is_due &= stopped is None
 
+        result = self._judge_part()
+        if result.doubts and had_load and self.experiment.has_workload and stopped is not None:
+            # On a cluster of its own, the load would have run before the test's first step.
+            yield from self._sample.send_load(_LOAD_OF_OWN_START)
+            result = self._judge_part()
+        return result
+
+    def _judge_part(self) -> CheckpointResult:
         evidence = self.parts.read(self.collect_part_facts())
         history = self.parts.add_context(evidence.history)
         in_context = None if history is None else replace(evidence, history=history)

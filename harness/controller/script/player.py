@@ -36,6 +36,7 @@ from splitbrain.controller.faults.pacer import Waiting
 from splitbrain.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.controller.hosts import Specs
 from splitbrain.controller.optional_probes import OptionalProbes
+from splitbrain.controller.script.baseline import await_baseline
 from splitbrain.controller.script.checkpoints import Checkpoints
 from splitbrain.controller.script.client_steps import ClientSteps
 from splitbrain.controller.script.crash_steps import CrashSteps
@@ -182,6 +183,7 @@ class ScriptPlayer:
         self._parts = PartList()
         self._first_record_of_part = 0
         self._stopped_by_fixture: set[str] = set()
+        self._has_fixture_operations = False
         self._sent_guard_count = 0
         self._has_begun = False
         self._is_over = False
@@ -258,12 +260,14 @@ class ScriptPlayer:
         while not self._workers.is_in_phase:  # wait until operations can begin
             yield
         has_load = self._script.starts_load and self._experiment.has_workload
+        is_simulated = self._experiment.cluster.cluster_kind.is_simulated
         if has_load and not self._daemons.setup.stopped:
-            yield from self._scenario_player.await_service()
+            serves = yield from self._scenario_player.await_service()
+            if serves and self._experiment.workload_with_clients is None:
+                yield from await_baseline(self._pacer, is_simulated=is_simulated)
 
         with suppress(EOFError):
             self._source.begin(self._describe_cluster())
-            is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             dispatcher = Dispatcher(self._source, self._pacer, self._perform, is_simulated)
             yield from dispatcher.run()
         self._is_over = True
@@ -452,6 +456,8 @@ class ScriptPlayer:
             case ResetHistory():
                 has_open = self._recorded.has_open
                 return (yield from self._clients.reset_history(has_open_records=has_open))
+            case Checkpoint(only_heals=True):
+                return (yield from self._heal_test())
             case Checkpoint():
                 return (yield from self._take_checkpoint(step))
             case End(error=None):
@@ -495,6 +501,7 @@ class ScriptPlayer:
         self._transcript.is_partial = True
         self._hosts.keep_commands()
         self._stopped_by_fixture = set(self._daemons.setup.stopped)
+        self._has_fixture_operations = bool(self._checkpoints.parts.read_journal({}).history)
         yield from self._nodes.examine_fixture()
         return Answer()
 
@@ -517,14 +524,9 @@ class ScriptPlayer:
     def _check_test(self, step: Checkpoint) -> Waiting[CheckpointResult]:
         """End a test of a shared cluster, and return whether the next one may follow."""
         self._close_test(is_shared=True)
-        bound_s = self._pacer.recovery_bound_s / self._pacer.pace
         left_faults = self._faults.list_active()
         had_load = self._script.starts_load or not self._workers.steering.is_paused
-        answer = yield from self._faults.heal_all(max(LEAST_HEAL_TIMEOUT_S, bound_s))
-        yield from self._clients.end_test()
-        if answer.status is StepStatus.DONE and reports_settling(self._experiment.system):
-            answer = yield from self._nodes.await_settled_between_tests(bound_s)
-
+        answer = yield from self._heal_test()
         if answer.status is not StepStatus.DONE:
             return CheckpointResult(suspicion=answer.text)
         if self._transcript.missed_situations:
@@ -535,7 +537,19 @@ class ScriptPlayer:
         result = yield from self._checkpoints.check(
             had_load=had_load, stopped=None if stopped else self._daemons.setup.stopped
         )
+        # On a cluster of its own, the test would also have the operations of its fixture.
+        if self._has_fixture_operations and not (result.has_history or result.faults):
+            result = structs.replace(result, doubts={})
         return structs.replace(result, healed=left_faults)
+
+    def _heal_test(self) -> Waiting[Answer]:
+        """Heal the faults that a test of a shared cluster has left, and let the system settle."""
+        bound_s = self._pacer.recovery_bound_s / self._pacer.pace
+        answer = yield from self._faults.heal_all(max(LEAST_HEAL_TIMEOUT_S, bound_s))
+        yield from self._clients.end_test()
+        if answer.status is StepStatus.DONE and reports_settling(self._experiment.system):
+            answer = yield from self._nodes.await_settled_between_tests(bound_s)
+        return Answer() if answer.status is StepStatus.DONE else answer
 
     def _require_repeatable(self, call: Call) -> None:
         """Refuse a step that a replay cannot repeat. The first is its problem, the others warn."""

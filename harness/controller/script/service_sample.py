@@ -101,7 +101,7 @@ class ServiceSample:
         turns = itertools.cycle(nodes)
         for stretch in search.plan(AFTER_TEST.size * len(nodes), from_ns):
             if uses_load:
-                yield from self._send_load(stretch)
+                yield from self.send_load(stretch)
             elif read is not None:
                 yield from self._send_reads(stretch, read, turns, gap_s)
 
@@ -120,7 +120,9 @@ class ServiceSample:
         service.baseline_end_ns = min(self._disturbances_ns, default=0)
         return service
 
-    def _send_load(self, stretch: NextStretch) -> Waiting[None]:
+    def send_load(self, stretch: NextStretch) -> Waiting[None]:
+        """Let the load send a stretch, and hold it again."""
+
         def count() -> int:
             return sum(self.workers.count_outcomes().values())
 

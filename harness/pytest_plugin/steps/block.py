@@ -71,6 +71,7 @@ _TESTED_TOO_LITTLE = frozenset(
     for rule in (
         *(Rule.TOO_LITTLE_LOAD, Rule.FAILING_OPERATION, Rule.UNREAD_WRITES),
         *(Rule.MISSED_FAULTS, Rule.MISSED_SCHEDULE, Rule.NOTHING_CHECKED),
+        *(Rule.UNMET_FAULTS, Rule.UNTESTED_RECOVERY),
     )
 )
 
@@ -255,6 +256,12 @@ class Block:
             )
         except StepError as error:
             return CheckpointResult(suspicion=str(error))
+
+    def heal_for_teardown(self, line: SourceLine) -> None:
+        """Heal the faults of a failed test of a shared cluster, as far as that is possible."""
+        if not self._cluster.has_finished:
+            with suppress(StepError):  # the run's verdict says why
+                self._connection.take(Checkpoint(only_heals=True), line)
 
     def end_sharing(self, culprit: str, error: BaseException | None) -> None:
         """Leave the block as if it stood in a test, which raises unless its run is valid."""
