@@ -149,7 +149,8 @@ class Comparer:
         # If every node answered everything, the kinds can be pooled, which gives more evidence.
         before = np.flatnonzero(service.is_before_faults)
         counts = {servers.count_before_faults(kind) for kind in service.kind_masks}
-        all_served = len(service.rank_nodes(before, was_unserved)) == min(counts, default=0)
+        asked = service.rank_nodes(before, was_unserved)
+        all_served = len(asked) == min(counts, default=0) == len(service.node_masks)
         if all_served and not was_unserved[before].any():
             yield from self._compare_nodes(None, sample, self.has_failed, before, was_unserved)
 
