@@ -2,10 +2,13 @@
 
 import itertools
 from contextlib import nullcontext, suppress
+from functools import partial
 
 import pytest
 from recovery import hurried_stores
 from sickly_store import SicklyStore
+
+from splitbrain.sweep.witness import Job, Witness
 
 pytestmark = pytest.mark.thorough
 
@@ -104,3 +107,18 @@ def test_recorded_calls_are_compared(start_store, later_calls, verdict):
         cluster.kill("n1").heal()
         for call in later_calls:
             write(cluster, is_refused=call == "-")
+
+
+@pytest.mark.parametrize("is_trial", [True, False])
+def test_a_sweep_needs_no_recorded_call_after_its_own_fault(start_store, is_trial):
+    make_block = partial(start_store, "Healthy", workload="none", checkers=["linearizable"])
+    witness = Witness(Job(probe=None, patience_s=60, has_fault=is_trial))
+    with (
+        nullcontext() if is_trial else pytest.raises(AssertionError, match="no recorded call"),
+        witness.provide_block(make_block, make_block) as cluster,
+    ):
+        with cluster.record("write", "k", 1):
+            pass
+        with cluster.record("read", "k") as read:
+            read.result = 1
+        cluster.kill("n1").heal()
