@@ -20,7 +20,9 @@ class Machine:
 
     def sample(self):
         stalled_s = self.now.stalled_s + 0.05 * self.stalled_share
-        self.now = replace(self.now, at_s=self.now.at_s + 0.05, stalled_s=stalled_s)
+        is_busy = self.now.runnable >= self.now.cores or self.stalled_share > 0
+        used_s = self.now.used_s + 0.05 * self.now.cores * is_busy
+        self.now = replace(self.now, at_s=self.now.at_s + 0.05, stalled_s=stalled_s, used_s=used_s)
         return self.now
 
 
@@ -30,7 +32,6 @@ def machine(monkeypatch):
     monkeypatch.setattr(lanes, "IS_LINUX", True)
     monkeypatch.setattr(lanes, "sample", machine.sample)
     monkeypatch.setattr(lanes, "free_memory", lambda: machine.free_bytes)
-    monkeypatch.setattr(lanes, "time", SimpleNamespace(monotonic=lambda: machine.now.at_s))
     monkeypatch.setattr(lanes, "in_background", lambda *_: Future())
     monkeypatch.setattr(lanes, "wait", lambda *_: SimpleNamespace(done=()))
     return machine
@@ -67,22 +68,41 @@ def test_a_throttled_machine_gets_one_try_for_each_core(machine):
     assert count_tries(50) == 2
 
 
-def test_without_spare_memory_only_one_try_runs_unless_the_user_chooses(machine):
+def test_with_little_memory_one_try_begins_unless_the_user_chooses(machine):
     machine.free_bytes = 900 << 20
-    assert count_tries(50) == 1
+    assert count_tries(1) == 1
     assert count_tries(50, fixed_count=5) == 5
+
+
+@pytest.mark.parametrize(
+    ("runnable", "free_bytes", "width"), [(5, 8 << 30, 2), (0, 1 << 30, 1)], ids=["queue", "memory"]
+)
+def test_a_shortage_takes_lanes_away(machine, runnable, free_bytes, width):
+    running = lanes.Lanes(None)
+
+    def look(times):
+        for _ in range(times):
+            running._running.clear()  # all tries have ended
+            while running.has_room():
+                running.start(int)
+            assert not [*running.collect()]
+        return running.running_count
+
+    assert look(50) > 6
+    machine.now = replace(machine.now, runnable=runnable)
+    machine.free_bytes = free_bytes
+    assert look(100) == width
 
 
 def test_the_limits_follow_the_number_of_processors(machine):
     machine.now = replace(machine.now, processors=2.5, cores=4)
     assert count_tries(1) == 3
-    assert count_tries(500) == 36
+    assert count_tries(500) == 30
 
 
-def test_some_load_and_little_spare_memory_still_leave_room(machine):
+def test_busy_processors_with_a_short_queue_still_leave_room(machine):
     machine.now = replace(machine.now, runnable=2)
     machine.stalled_share = 0.05
-    machine.free_bytes = 1100 << 20
     assert count_tries(20) > 3
 
 
