@@ -14,7 +14,7 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure
-from splitbrain.runs.batch import start_batch
+from splitbrain.parallel.clusters.pool import Pool, perform_run
 from splitbrain.runs.deadline import time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import is_attached
@@ -77,7 +77,7 @@ class Claim:
         yield "The public issues of the database have not been searched for this failure."
 
 
-def control_of(claim: Claim) -> str | None:
+def control_of(claim: Claim, pool: Pool | None = None) -> str | None:
     """Run a failure again with the system's default options, and return the result in words.
 
     Return None if the failing run used the defaults already, if the system is attached (it was
@@ -89,8 +89,7 @@ def control_of(claim: Claim) -> str | None:
     if not reset_options or is_attached(plan) or time_is_up():
         return None
     try:
-        with start_batch(execute, [plan], claim.run.path.parents[1]) as (await_result,):
-            result = await_result()
+        result = perform_run(execute, plan, claim.run.path.parents[1], pool)
     except HarnessError:
         return None
     if result.interrupted and time_is_up():

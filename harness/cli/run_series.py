@@ -27,7 +27,6 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.report.terminal.debug_log import DebugLog
 from splitbrain.report.terminal.live import LiveReport
-from splitbrain.runs.batch import PendingRun, start_batch
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import detect_unfit_service
 from splitbrain.runs.hosts.kept_hosts import keeping_hosts, move_to_kept_hosts, release_hosts
@@ -160,7 +159,7 @@ class RunSeries:
         from splitbrain.cli.many_runs import show_clusters  # noqa: PLC0415 - slow for a single run
         from splitbrain.parallel.calls import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
         from splitbrain.parallel.clusters.call import NoHostsError  # noqa: PLC0415
-        from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
+        from splitbrain.parallel.clusters.pool import PendingRun, Pool  # noqa: PLC0415
         from splitbrain.report.terminal.progress_line import ProgressLine  # noqa: PLC0415
 
         def wait(pool: Pool, index: int, pending: PendingRun, _: ExitStack) -> _Performed | _Lost:
@@ -180,7 +179,7 @@ class RunSeries:
             say(f"warning: {warning}", 0)
         with (
             Pool(plans[:1], self.store, workers, dask) as pool,
-            start_batch(self._perform_on_worker, plans, self.store) as runs,
+            pool.run_batch(self._perform_on_worker, plans, self.store) as runs,
         ):
             yield [partial(wait, pool, index, pending) for index, pending in enumerate(runs)]
 

@@ -162,7 +162,7 @@ def _write_bug_report(hunt: HuntState, finding: Finding, claim: Claim, plan: Pla
     if fails_without_faults and not hunt.interrupted:
         # The failure needs no fault, so the system's options may be its cause. `control_of`
         # performs one more run, with the default options.
-        claim = replace(claim, control=control_of(claim))
+        claim = replace(claim, control=control_of(claim, hunt.pool))
 
     # The folder gets the name that `locate_finding_file` would give to a stored plan. That name
     # ends in a tag, which distinguishes variants of one anomaly. Stored plans use `finding.tag`,

@@ -16,7 +16,7 @@ from splitbrain.controller.control import Control
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
-from splitbrain.runs.batch import PendingRun, start_batch
+from splitbrain.parallel.clusters.pool import PendingRun, Pool, perform_run
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import Prepared, prepare
 from splitbrain.runs.simulate import simulate
@@ -137,16 +137,17 @@ class SimulatedOracle(Oracle):
 class EmulatedOracle(Oracle):
     """Runs in emulated machines, where one run is conclusive too, but takes about a minute."""
 
+    pool: Pool | None
+
     def fails(self, plan: Plan) -> RunResult | None:
         if not self.may_go_on():
             return None
         with (
             tempfile.TemporaryDirectory(prefix="splitbrain-shrink-") as folder,
-            # For each plan, this gives a function that waits for its run and returns the result.
-            start_batch(partial(_execute, self.target.checker), [plan], Path(folder)) as (run,),
             suppress(HarnessError),
         ):
-            result = self._run(run, plan)
+            act = partial(_execute, self.target.checker)
+            result = self._run(partial(perform_run, act, plan, Path(folder), self.pool), plan)
             if self._has_anomaly(result):
                 return result
         return None

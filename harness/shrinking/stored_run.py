@@ -30,10 +30,9 @@ from splitbrain.core.script import read_transcript
 from splitbrain.core.simulated import OnlySimulated, require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Anomaly, Failure
-from splitbrain.parallel.clusters.pool import Pool
+from splitbrain.parallel.clusters.pool import Pool, perform_run
 from splitbrain.report.commands import command_line
 from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.runs.batch import start_batch
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import describe_hash_mismatch
@@ -70,8 +69,6 @@ def shrink(
     *,
     store: Path,
     monitor: Monitor,
-    checker: str | None = None,
-    anomaly: str | None = None,
     symptom: Symptom | None = None,
     time_limit_s: float | None = None,
     pool: Pool | None = None,
@@ -84,9 +81,8 @@ def shrink(
 
     symptom: the anomaly to preserve, if the run has several. On real nodes, another symptom of the
         same finding also counts as a failure.
-    checker, anomaly: select the symptom if none is given.
     time_limit_s: in the simulator this is processor time, so that other load changes no result.
-    pool, workers: for real nodes, a running pool of clusters, or how many clusters to start.
+    pool, workers: a running pool of clusters, or else for real nodes how many clusters to start.
     say: is called with a line of progress for each smaller plan that was run.
     other_failure: is called with each stored run on real nodes that shows another finding.
     Raises: UsageError if it did not fail, does not fail again, or is not deterministic;
@@ -96,8 +92,7 @@ def shrink(
     processor_at_start_s = processor_s()
     stored = show_path(path)
     plan = _require_plan(stored)
-    if symptom is None:
-        symptom = symptom_to_shrink(stored, checker, anomaly)
+    symptom = symptom or symptom_to_shrink(stored)
     # The target is the checker and the anomaly's name, without the symptom's crash signature.
     target = symptom.failure
     origin = origin_of(path, symptom)
@@ -143,7 +138,7 @@ def shrink(
             _require_deterministic(plan, stored, oracle)
             shrinker = _start_shrinker(plan, stored, oracle)
         else:
-            slow_oracle = EmulatedOracle(target, has_time, say=say)
+            slow_oracle = EmulatedOracle(target, has_time, pool, say=say)
             shrinker = _start_shrinker(plan, stored, slow_oracle, is_slow=True)
         try:
             is_minimal = _run_passes(shrinker)
@@ -151,7 +146,7 @@ def shrink(
             interrupted = True
             is_minimal = False
 
-    result = _store(shrinker, store, monitor, messages=is_simulated, must_fail=kind.reproducible)
+    result = _store(shrinker, store, monitor, pool)
     symptom = _find_symptom(result, target)
     control_tally = Tally(failed=0, runs=0)
     if is_simulated and not interrupted:
@@ -241,12 +236,10 @@ def named_symptom(run: RunResult, name: str, checker: str | None = None) -> Symp
     raise UsageError(f"{run.path} has no anomaly {name!r}", advice=f"choose one of {names}")
 
 
-def symptom_to_shrink(
-    run: RunResult, checker: str | None = None, anomaly: str | None = None
-) -> Symptom:
+def symptom_to_shrink(run: RunResult, checker: str | None = None) -> Symptom:
     """Return the symptom that shrinking preserves by default. Raises: UsageError if none."""
     expected = _get_expected_anomaly(_require_plan(run))
-    return _find_symptom(run, target_of(run, checker, anomaly or expected))
+    return _find_symptom(run, target_of(run, checker, expected))
 
 
 def _find_symptom(run: RunResult, target: Failure) -> Symptom:
@@ -439,23 +432,20 @@ def _replace_kept_down(fault: Fault) -> Fault:
     return structs.replace(fault, kind="kill", params={}) if fault.kind == KEPT_DOWN else fault
 
 
-def _store(
-    shrinker: Shrinker, store: Path, monitor: Monitor, *, messages: bool, must_fail: bool
-) -> RunResult:
+def _store(shrinker: Shrinker, store: Path, monitor: Monitor, pool: Pool | None) -> RunResult:
     """Run the minimal case once more, with all checkers, and store it.
 
-    messages: whether to record the messages that nodes send.
+    The simulator also records the messages that nodes send.
     Raises: UsageError if it must fail again and does not.
     """
-    options = {**shrinker.plan.cluster_options}
-    if messages:
-        options["messages"] = True
-    plan = replace(shrinker.plan, cluster_options=options)
-    with start_batch(execute, [plan], store, monitor) as (run,):
-        result = run()
+    plan = shrinker.plan
+    kind = catalog.cluster_kind(plan.cluster)
+    if kind.is_simulated:
+        plan = replace(plan, cluster_options={**plan.cluster_options, "messages": True})
+    result = perform_run(execute, plan, store, pool, monitor)
     if result.interrupted:
         raise KeyboardInterrupt
-    if must_fail and shrinker.target.find_smallest_anomaly(result.verdicts) is None:
+    if kind.reproducible and shrinker.target.find_smallest_anomaly(result.verdicts) is None:
         why = f"the system or the checker {shrinker.target.checker!r} is not deterministic"
         earlier_hash = shrinker.result.trace_hash
         new_hash = result.trace_hash

@@ -16,7 +16,7 @@ from splitbrain.report.next_steps import changes_to_try
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
-from splitbrain.shrinking.stored_run import shrink
+from splitbrain.shrinking.stored_run import named_symptom, shrink
 from splitbrain.verdicts.check import check_path, show_path
 from splitbrain.verdicts.options import CheckOptions
 
@@ -291,7 +291,8 @@ def test_an_article_that_was_never_in_stock_is_no_lock_that_must_be_granted():
 def test_a_finding_that_only_retries_show_can_be_shrunk(store, anomaly, tmp_path):
     plan = plan_for(store, "set", {"amount": FOREVER_S}, rate_hz=20.0)
     run = execute(plan, store=tmp_path, monitor=NullMonitor())
-    found = shrink(run.path, store=tmp_path, monitor=NullMonitor(), anomaly=anomaly, time_limit_s=1)
+    symptom = named_symptom(run, anomaly)
+    found = shrink(run.path, store=tmp_path, monitor=NullMonitor(), symptom=symptom, time_limit_s=1)
     assert anomaly in names(found.result)
     assert "retry" in {item.phase for item in found.result.plan.operations}
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, InterruptedRunError
-from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.parallel.calls.executor import needing_dask
 from splitbrain.parallel.calls.job import ExecutorLostError, Job, WorkerDiedError, pack_call
 from splitbrain.parallel.calls.local_executor import TRIES
@@ -25,7 +25,7 @@ from splitbrain.parallel.clusters.call import Call, NoHostsError
 from splitbrain.parallel.clusters.machine import Machine, Report
 from splitbrain.parallel.clusters.process import StopRequest
 from splitbrain.parallel.clusters.sent_files import archive_of
-from splitbrain.runs.batch import PendingRun, starting_batches_with
+from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
 from splitbrain.runs.hosts.kept_hosts import release_hosts
 from splitbrain.store.run_directory import load_run
@@ -40,6 +40,9 @@ _THIS_MACHINE = ""
 POLL_S = 0.15
 ALONE_S = 60.0
 """How long a pool that has no machine waits for one to join."""
+
+PendingRun = Callable[[], RunResult]
+"""Returns the result of a run when it has ended, or raises what it raised."""
 
 
 @dataclass(slots=True, eq=False)
@@ -99,8 +102,7 @@ class _Member:
 class Pool:
     """Performs the runs of one command on several clusters at once.
 
-    Callers use `submit` and `poll`, or the function `started` of `runs/batch.py`, which sends
-    its runs to the pool for as long as that is entered.
+    Callers use `submit` and `poll`, or else `run_batch`, which waits for whole results.
 
     plans: they name the cluster and all files that runs need.
     workers: the number of clusters on each machine; None measures how many fit.
@@ -141,7 +143,6 @@ class Pool:
             self._list_new_workers = machines.joined
         self._gives_up_s = time.monotonic() + ALONE_S
         self._stack.callback(self.dismiss)
-        self._stack.enter_context(starting_batches_with(self._run_batch))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -251,11 +252,12 @@ class Pool:
                 run.outcome = WorkerDiedError("its worker was lost, twice")
 
     @contextmanager
-    def _run_batch(
+    def run_batch(
         self, act: Callable[..., RunResult], plans: Sequence[Plan], store: Path
     ) -> Iterator[Sequence[PendingRun]]:
         """Submit a batch of plans, and yield for each a function that waits for its result.
 
+        act: picklable, and called like `execute`.
         On exit, unfinished runs are stopped and waited for. Ctrl-C during that wait kills them.
         """
         runs = [self.submit(Call(act, plan, store)) for plan in plans]
@@ -294,3 +296,17 @@ class Pool:
         # Workers do not send the evidence, which is large, so read it from the store.
         result = replace(run.outcome, evidence=load_run(run.outcome.path).evidence)
         return replace(result, interrupted=True) if ctrl_c_presses else result
+
+
+def perform_run(
+    act: Callable[..., RunResult],
+    plan: Plan,
+    store: Path,
+    pool: Pool | None,
+    monitor: Monitor | None = None,
+) -> RunResult:
+    """Perform one run on a pool, or else in this process. monitor: for a run in this process."""
+    if pool is None:
+        return act(plan, store=store, monitor=monitor or NullMonitor())
+    with pool.run_batch(act, [plan], store) as (await_result,):
+        return await_result()
