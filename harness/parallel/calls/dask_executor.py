@@ -19,6 +19,7 @@ from distributed import Client, Future, Security
 from distributed.scheduler import KilledWorker
 
 from splitbrain.core.errors import UsageError
+from splitbrain.parallel.calls.dask_scheduler import Scheduler
 from splitbrain.parallel.calls.dask_worker import execute_on_worker
 from splitbrain.parallel.calls.job import (
     Executor,
@@ -30,13 +31,8 @@ from splitbrain.parallel.calls.job import (
 from splitbrain.parallel.calls.origin import Installed, difference, installed, origin_of
 from splitbrain.plugins.tracebacks import error_text
 
-CONNECT_S = 30.0
 WORKERS_S = 60.0
 """Time limit for the first worker, and for another one once all are gone."""
-LEAVE_S = 10.0
-"""Time limit for disconnecting from the scheduler."""
-COUNT_S = 2.0
-"""Interval for counting the workers, which may come and go."""
 
 
 class DaskExecutor(Executor):
@@ -53,11 +49,11 @@ class DaskExecutor(Executor):
         """
         self._address = address
         self._origin = pickle.dumps(origin_of(names))
-        self._client = connect_to_scheduler(address)
+        self._scheduler = Scheduler(address)
+        self._client = self._scheduler.client
         self._futures: dict[Job[Any], Future] = {}
         self._ended: SimpleQueue[Job[Any]] = SimpleQueue()
         self._width = 1
-        self._last_counted_at_s = -math.inf
         self._had_worker_s = time.monotonic()
         try:
             self._require_workers()
@@ -67,28 +63,16 @@ class DaskExecutor(Executor):
 
     @property
     def width(self) -> int:
-        """The number of the workers' threads, which is counted at most every `COUNT_S`."""
-        now_s = time.monotonic()
-        if now_s - self._last_counted_at_s > COUNT_S:
-            try:
-                self._width = sum(self._client.nthreads().values())
-            except OSError as error:  # also a closed connection, and a time-out
-                raise self._lost(error) from error
-            self._last_counted_at_s = now_s
-            if self._width:
-                self._had_worker_s = now_s
+        """The number of the workers' threads."""
+        self._width = sum(self._scheduler.count_threads().values())
+        if self._width:
+            self._had_worker_s = time.monotonic()
         return self._width
 
     @property
     def lost_workers(self) -> str | None:
         text = f"all workers are gone; start one: dask worker {self._address}"
         return None if self.width else text
-
-    @property
-    def has_room(self) -> bool:
-        """Whether to submit a call; even with no worker, so that an adaptive cluster adds one."""
-        # `ahead` is the number of calls per thread: with 2, one runs and one is queued.
-        return self.under_way < max(1, self.width) * self.ahead
 
     @property
     def under_way(self) -> int:
@@ -136,7 +120,7 @@ class DaskExecutor(Executor):
         """Disconnect from the cluster; calls that are still running are cancelled."""
         if self._futures:
             self.dismiss()
-        self._client.close(LEAVE_S)
+        self._scheduler.close()
 
     def _fetch(self, job: Job[Any], future: Future) -> None:
         """Store the outcome of a call; runs in a thread of Dask."""
@@ -147,12 +131,8 @@ class DaskExecutor(Executor):
             message = f"the worker died {times} times: is there enough memory?"
             job.outcome = pack_error(WorkerDiedError(message))
         except BaseException as error:  # noqa: BLE001 - the caller gets it
-            job.outcome = pack_error(self._lost(error))
+            job.outcome = pack_error(self._scheduler.explain_loss(error))
         self._ended.put(job)
-
-    def _lost(self, error: BaseException) -> ExecutorLostError:
-        message = f"the Dask cluster at {self._address} was lost: {error_text(error)}"
-        return ExecutorLostError(message)
 
     def _require_workers(self) -> None:
         """Wait for a worker, and check that all workers and the scheduler have our versions."""
@@ -170,33 +150,6 @@ class DaskExecutor(Executor):
         except Exception as error:  # noqa: BLE001 - it may lack any module
             scheduler = error
         _require_same(f"the scheduler {self._address}", scheduler)
-
-
-def connect_to_scheduler(address: str) -> Client:
-    """Connect to a scheduler. Raises: UsageError if there is none."""
-    logging.getLogger("distributed.client").setLevel(logging.CRITICAL)  # calls report their errors
-    _require_security(address)
-    try:
-        return Client(address, timeout=CONNECT_S, set_as_default=False)
-    except (OSError, TimeoutError, ValueError) as error:
-        message = f"there is no Dask scheduler at {address}: {error_text(error)}"
-        raise UsageError(message, advice="start one: dask scheduler") from error
-
-
-def _require_security(address: str) -> None:
-    """Check Dask's TLS settings first: a client that fails for them delays the program's exit."""
-    advice = "set ca-file, client.cert and client.key in Dask's distributed.comm.tls"
-    try:
-        arguments = Security().get_connection_args("client")
-    except (OSError, ValueError, TypeError) as error:
-        message = f"the TLS certificates of Dask cannot be used: {error_text(error)}"
-        raise UsageError(message, advice=advice) from error
-    scheme = address.rpartition("://")[0] or dask.config.get("distributed.comm.default-scheme")
-    if scheme == "tls" and arguments["ssl_context"] is None:
-        raise UsageError(f"{address} needs TLS certificates", advice=advice)
-    if scheme in ("tcp", "ws") and arguments["require_encryption"]:
-        message = f"Dask's configuration requires encryption, and {address} has none"
-        raise UsageError(message, advice="use a tls:// address")
 
 
 def _require_same(subject: str, remote: Installed | BaseException) -> None:

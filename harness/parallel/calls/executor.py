@@ -14,11 +14,6 @@ from splitbrain.core.errors import UsageError
 from splitbrain.parallel.calls.job import Executor, Job, execute_call
 from splitbrain.util.machine_load import sample
 
-if TYPE_CHECKING:
-    from splitbrain.parallel.calls.dask_executor import DaskExecutor
-
-Given = TypeVarTuple("Given")
-
 POLL_S = 0.2
 
 
@@ -79,18 +74,17 @@ def open_executor(
     """
     from splitbrain.parallel.calls.local_executor import LocalExecutor  # noqa: PLC0415 - slow to import
 
-    workers = workers or math.ceil(sample().processors)
-    executor = LocalExecutor(workers) if dask is None else _connect_to_dask(dask, names)
+    executor: Executor
+    if dask is None:
+        executor = LocalExecutor(workers or math.ceil(sample().processors))
+    else:
+        with needing_dask():
+            from splitbrain.parallel.calls.dask_executor import DaskExecutor  # noqa: PLC0415
+        executor = DaskExecutor(dask, names)
     try:
         yield executor
     finally:
         executor.close()
-
-
-def _connect_to_dask(address: str, names: Iterable[str]) -> DaskExecutor:
-    with needing_dask():
-        from splitbrain.parallel.calls.dask_executor import DaskExecutor  # noqa: PLC0415
-    return DaskExecutor(address, names)
 
 
 @contextmanager

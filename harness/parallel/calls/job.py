@@ -70,12 +70,11 @@ class Executor(ABC):
 
     @property
     def has_room(self) -> bool:
-        """Whether another call should be submitted now."""
-        return self.under_way < self.width * self.ahead
+        """Whether to submit a call; even with no worker, so that an adaptive cluster adds one."""
+        return self.under_way < max(1, self.width) * self.ahead
 
-    def submit[**P, T](self, act: Callable[P, T], *given: P.args, **named: P.kwargs) -> Job[T]:
+    def submit[*Given, T](self, act: Callable[[*Given], T], *given: *Given) -> Job[T]:
         """Submit a call: an importable function and its positional arguments."""
-        assert not named, "arguments identify a call, and must be positional"
         job: Job[T] = Job(given, pack_call(act, given))
         self.take(job)
         return job

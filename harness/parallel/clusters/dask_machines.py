@@ -24,7 +24,7 @@ from distributed import Client, Worker, secede
 
 from splitbrain.controller.background import in_background
 from splitbrain.core.errors import HarnessError
-from splitbrain.parallel.calls.dask_executor import COUNT_S, LEAVE_S, connect_to_scheduler
+from splitbrain.parallel.calls.dask_scheduler import LEAVE_S, Scheduler
 from splitbrain.parallel.calls.job import ExecutorLostError
 from splitbrain.parallel.calls.origin import difference, installed
 from splitbrain.parallel.clusters.machine import Machine, Report
@@ -57,36 +57,26 @@ class DaskMachines:
     """Follows the workers of a scheduler. Raises: UsageError if there is no scheduler."""
 
     def __init__(self, address: str, opening: Opening) -> None:
-        self._address = address
         self._opening = opening
-        self._client = connect_to_scheduler(address)
+        self._scheduler = Scheduler(address)
         self._machines: dict[str, RemoteMachine] = {}
-        self._next_count_s = 0.0
-        self._first_task = self._client.submit(int, pure=False)
+        self._first_task = self._scheduler.client.submit(int, pure=False)
         """A dummy task, `int()`. It makes an adaptive cluster start a worker if it has none."""
 
     def joined(self) -> Iterator[tuple[str, RemoteMachine]]:
         """Yield the workers that are new, by address. Raises: ExecutorLostError."""
-        # Ask the scheduler for its workers at most every `COUNT_S` seconds.
-        if time.monotonic() < self._next_count_s:
-            return
-        self._next_count_s = time.monotonic() + COUNT_S
-        try:
-            present = self._client.nthreads().keys()
-        except Exception as error:
-            message = f"the Dask cluster at {self._address} was lost: {error_text(error)}"
-            raise ExecutorLostError(message) from error
+        present = self._scheduler.count_threads().keys()
         for name in self._machines.keys() - present:
             self._machines.pop(name).close()
         for name in present - self._machines.keys():
-            self._machines[name] = RemoteMachine(self._client, name, self._opening)
+            self._machines[name] = RemoteMachine(self._scheduler.client, name, self._opening)
             yield name, self._machines[name]
 
     def close(self) -> None:
         end_s = time.monotonic() + LEAVE_S
         for machine in self._machines.values():
             machine.thread.join(max(0, end_s - time.monotonic()))
-        self._client.close(LEAVE_S)
+        self._scheduler.close()
 
 
 class RemoteMachine:

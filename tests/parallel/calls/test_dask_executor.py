@@ -23,6 +23,7 @@ from splitbrain.parallel.calls import (
     Job,
     WorkerDiedError,
     dask_executor,
+    dask_scheduler,
     open_executor,
     run_calls,
 )
@@ -187,7 +188,7 @@ def test_a_worker_with_another_version_is_named(cluster: Programs, tmp_path: Pat
 def test_a_lost_scheduler_is_reported_for_each_call(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dask_executor, "CONNECT_S", 5.0)  # so long Dask tries to find it again
+    monkeypatch.setattr(dask_scheduler, "CONNECT_S", 5.0)  # so long Dask tries to find it again
     logged: list[logging.LogRecord] = []
     listener = logging.Handler()
     monkeypatch.setattr(listener, "emit", logged.append)
@@ -224,7 +225,7 @@ def test_calls_do_not_wait_for_ever_once_the_last_worker_is_gone(
 def test_an_address_without_a_scheduler_is_reported_in_one_line(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(dask_executor, "CONNECT_S", 0.2)
+    monkeypatch.setattr(dask_scheduler, "CONNECT_S", 0.2)
     with pytest.raises(UsageError, match=r"there is no Dask scheduler at tcp://127\.0\.0\.1:9"):
         open_executor(dask="tcp://127.0.0.1:9").__enter__()
 

@@ -12,7 +12,7 @@ from distributed import Client
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.parallel.calls.dask_executor import connect_to_scheduler
+from splitbrain.parallel.calls.dask_scheduler import Scheduler
 from splitbrain.parallel.clusters.dask_machines import DaskMachines
 from splitbrain.parallel.clusters.sent_files import archive_of
 from splitbrain.store.run_copy import RunCopy
@@ -66,7 +66,7 @@ def test_wrong_tls_settings_are_a_usage_error(scheme, settings, expected_error):
     with socket.create_server(("127.0.0.1", 0)) as server, dask.config.set(settings):
         address = f"{scheme}://127.0.0.1:{server.getsockname()[1]}"
         with pytest.raises(UsageError, match=expected_error):
-            connect_to_scheduler(address)
+            Scheduler(address)
 
 
 def test_a_returned_run_stays_private_and_sparse(tmp_path):
