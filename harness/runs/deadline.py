@@ -14,8 +14,8 @@ When the time is up, a run of a hunt first waits for the system to recover. A ca
 not. After Ctrl-C, the user's own code for healing faults gets less time too.
 """
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 
 _IS_LATE: ContextVar[Callable[[], bool]] = ContextVar("is_late", default=lambda: False)
@@ -25,34 +25,19 @@ _IS_INTERRUPTED: ContextVar[Callable[[], bool]] = ContextVar(
 )
 
 
-@contextmanager
-def stopping_runs_when(is_late: Callable[[], bool]) -> Iterator[None]:
+def stopping_runs_when(is_late: Callable[[], bool]) -> AbstractContextManager[object]:
     """Stop the runs of this thread early, once `is_late` returns True."""
-    token = _IS_LATE.set(is_late)
-    try:
-        yield
-    finally:
-        _IS_LATE.reset(token)
+    return _IS_LATE.set(is_late)
 
 
-@contextmanager
-def cancelling_runs_when(is_needless: Callable[[], bool]) -> Iterator[None]:
+def cancelling_runs_when(is_needless: Callable[[], bool]) -> AbstractContextManager[object]:
     """Stop the runs of this thread without any wait, once `is_needless` returns True."""
-    token = _IS_CANCELLED.set(is_needless)
-    try:
-        yield
-    finally:
-        _IS_CANCELLED.reset(token)
+    return _IS_CANCELLED.set(is_needless)
 
 
-@contextmanager
-def interrupting_runs_when(is_pressed: Callable[[], bool]) -> Iterator[None]:
+def interrupting_runs_when(is_pressed: Callable[[], bool]) -> AbstractContextManager[object]:
     """Pass a Ctrl-C that the caller has caught on to this thread's runs, once `is_pressed`."""
-    token = _IS_INTERRUPTED.set(is_pressed)
-    try:
-        yield
-    finally:
-        _IS_INTERRUPTED.reset(token)
+    return _IS_INTERRUPTED.set(is_pressed)
 
 
 def is_cancelled() -> bool:

@@ -91,14 +91,9 @@ class KeptHosts(RunHosts):
     _data_dirs: dict[str, Mapping[str, tuple[str, ...]]] = field(default_factory=dict)
     """For each system, the data directories that runs have found by watching its daemons."""
 
-    @contextlib.contextmanager
-    def in_use(self) -> Iterator[None]:
+    def in_use(self) -> contextlib.AbstractContextManager[object]:
         """Let the runs that this thread executes on Vagrant and SSH hosts share these."""
-        token = _IN_USE.set(self)
-        try:
-            yield
-        finally:
-            _IN_USE.reset(token)
+        return _IN_USE.set(self)
 
     def place_experiment(self, experiment: Experiment, *, shares_daemons: bool) -> Experiment:
         """Return an experiment that is changed to run on the kept hosts.
