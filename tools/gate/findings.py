@@ -20,6 +20,7 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import Outcome, run_once
+from splitbrain.gate.summary import as_markdown
 from splitbrain.runs.preparation.local_files import with_fetched_release
 
 PAGE = Path("benchmarks/findings.md")
@@ -170,11 +171,12 @@ def _tables(findings: Iterable[KnownFinding], known: Mapping[str, Sequence[str]]
     lines = []
     for system, group in groupby(findings, lambda finding: finding.system):
         heading = f"### [{system}](../docs/databases/{system}.md#known-findings)"
-        lines += [heading, "", _line(*_HEADINGS), "|" + "---|" * len(_HEADINGS)]
-        for finding in group:
-            if not _NO_RESULT.issuperset(cells := known[finding.name]):
-                lines.append(_line(f"`{finding.name}`", _expected(finding), *cells))
-        lines.append("")
+        rows = [
+            (f"`{finding.name}`", _expected(finding), *known[finding.name])
+            for finding in group
+            if not _NO_RESULT.issuperset(known[finding.name])
+        ]
+        lines += [heading, "", as_markdown(_HEADINGS, rows), ""]
     return "\n".join(lines)
 
 
@@ -183,10 +185,6 @@ def _expected(finding: KnownFinding) -> str:
         return "valid"
     found = f"{finding.checker}: {' or '.join(finding.anomalies)}"
     return found if finding.is_certain else f"perhaps {found}"
-
-
-def _line(*cells: str) -> str:
-    return f"| {' | '.join(cells)} |"
 
 
 def _cell(text: str) -> str:

@@ -24,6 +24,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
 from splitbrain.gate.released_bugs import BUGS, DEBIAN, ReleasedBug
+from splitbrain.gate.summary import as_markdown
 from splitbrain.report.durations import clock_text
 from splitbrain.store.result_file import result_from_value
 from splitbrain.store.summary_file import HuntSummary
@@ -127,10 +128,11 @@ class Row:
     repaired: str
     is_accused: bool = False
 
-    def __str__(self) -> str:
+    @property
+    def cells(self) -> Sequence[str]:
         bug = self.bug
         title, missed = f"[{bug.system}: {bug.title}]({bug.source})", bug.miss * (not self.is_found)
-        return _line(str(bug.number), title, bug.affected or "", self.found, self.repaired, missed)
+        return str(bug.number), title, bug.affected or "", self.found, self.repaired, missed
 
 
 def row_of(bug: ReleasedBug, root: Path, seeds: int) -> Row:
@@ -169,12 +171,7 @@ def table(rows: Sequence[Row], root: Path) -> str:
         f"Found: {len(found)} of {len(rows)} bugs, in {len({*found})} databases. Of {runs} runs in "
         f"{len(summaries)} hunts, {runs - unknown} had a verdict."
     )
-    lines = [totals, "", _line(*_HEADINGS), "|" + "---|" * len(_HEADINGS), *map(str, rows)]
-    return "\n".join(lines)
-
-
-def _line(*cells: str) -> str:
-    return f"| {' | '.join(cells)} |"
+    return f"{totals}\n\n{as_markdown(_HEADINGS, [row.cells for row in rows])}"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

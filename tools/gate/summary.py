@@ -84,5 +84,5 @@ def done_columns(headings: Sequence[str], rows: Rows) -> tuple[Sequence[str], Ro
 
 def as_markdown(headings: Sequence[str], rows: Rows) -> str:
     """Return a table as Markdown."""
-    lines = [headings, ["---"] * len(headings), *rows]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+    first, *others = (f"| {' | '.join(cells)} |" for cells in (headings, *rows))
+    return "\n".join([first, "|" + "---|" * len(headings), *others])

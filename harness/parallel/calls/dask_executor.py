@@ -5,8 +5,6 @@ files. When a task ends, a thread of Dask stores its outcome and puts the job in
 which `done` takes it. `_futures` has the jobs that were neither returned nor dismissed yet.
 """
 
-import logging
-import math
 import pickle
 import time
 from collections.abc import Iterable, Sequence
@@ -14,8 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import Any
 from uuid import uuid4
 
-import dask.config
-from distributed import Client, Future, Security
+from distributed import Future
 from distributed.scheduler import KilledWorker
 
 from splitbrain.core.errors import UsageError

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVarTuple
+from typing import Any, Protocol
 
 from splitbrain.core.errors import UsageError
 from splitbrain.parallel.calls.job import Executor, Job, execute_call
