@@ -396,11 +396,4 @@ class Account:
 def _make_log_event(name: str, line: LogLine, span: Span | None) -> Event | None:
     if span is None:
         return None
-    return Event(
-        source=Source.NODE,
-        earliest_ns=span.earliest_ns,
-        latest_ns=span.latest_ns,
-        kind=EventKind.DETAIL,
-        text=readable(line.text),
-        node=name,
-    )
+    return Event(Source.NODE, *span, EventKind.DETAIL, readable(line.text), node=name)

@@ -36,14 +36,8 @@ def exits(evidence: Evidence, records: NodeRecords) -> Iterator[Event]:
 def exit_event(node: str, daemon: str, time_ns: int) -> Event:
     """Return the exit of a daemon. Its time is rounded to milliseconds, as its mark is."""
     time_ns = round(time_ns / NS_PER_MS) * NS_PER_MS
-    return Event(
-        source=Source.NODE,
-        earliest_ns=time_ns,
-        latest_ns=time_ns,
-        kind=EventKind.PROOF,
-        text=f"{daemon} on {node} exited",
-        node=node,
-    )
+    text = f"{daemon} on {node} exited"
+    return Event(Source.NODE, time_ns, time_ns, EventKind.PROOF, text, node=node)
 
 
 def signs_of_life(evidence: Evidence, records: NodeRecords, node: str) -> list[Span]:

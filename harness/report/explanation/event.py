@@ -9,7 +9,7 @@ A story is the list of events with which a report explains an anomaly.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from enum import StrEnum
 
 from splitbrain.core.effects import Effect
@@ -45,9 +45,9 @@ class EventKind(StrEnum):
     """What an account says about itself, such as what it leaves out. It is shown without times."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Event:
-    """Something that happened between two times of the run's clock."""
+    """Something that happened between two times of the run's clock, as a `Span` has them."""
 
     source: Source
     earliest_ns: int
@@ -55,6 +55,7 @@ class Event:
     kind: EventKind
     text: str
     """A sentence without the time. It may hold text of the system, which has to be escaped."""
+    _: KW_ONLY
     brief: str | None = None
     """A shorter text, for a sentence that cannot be cut because its point comes late."""
     node: str | None = None

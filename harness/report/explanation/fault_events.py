@@ -6,7 +6,6 @@ Without that evidence, it is only "allowed to start again".
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
 from math import inf
 
 from splitbrain.analysis.node_time import Span
@@ -45,13 +44,14 @@ def fault_events(account: Account, fault: FaultLife, involved: Collection[str] =
         text = f"{fault_name(fault)} was begun, but is counted as missed{why}"
         if failure := describe_failed_move(fault, account.evidence):
             text = UNICODE.text(failure, 2 * REASON_LIMIT)
-        return [_event(fault, span, EventKind.FAULT, text)]
+        return [Event(Source.NEMESIS, *span, EventKind.FAULT, text, fault=fault)]
     text = hit_text(fault, account.leaders_at(fault.earliest_ns), involved, account.roles)
     # To crash a daemon at a file operation of its start-up, the fault first had to kill and restart
     # it. Mention that, since this first kill may itself have caused the anomaly.
     if fault.held_calls and fault.shape == "start":
         text += " (after a kill and restart)"
-    return [_event(fault, span, EventKind.FAULT, text), *_ending(account, fault)]
+    injection = Event(Source.NEMESIS, *span, EventKind.FAULT, text, fault=fault)
+    return [injection, *_ending(account, fault)]
 
 
 def date_fault(account: Account, fault: FaultLife) -> tuple[int, int | None]:
@@ -72,8 +72,8 @@ def pause_event(fault: FaultLife, pauses: Sequence[Pause]) -> Event:
     text = f"a thread of {pause.node} was paused for {length} {place}"
     if len(pauses) > 1:
         text += f" (one of {len(pauses):,} pauses)"
-    event = _event(fault, Span(pause.time_ns, pause.end_ns), EventKind.FAULT, text)
-    return replace(event, node=pause.node)
+    span = Span(pause.time_ns, pause.end_ns)
+    return Event(Source.NEMESIS, *span, EventKind.FAULT, text, fault=fault, node=pause.node)
 
 
 def _ending(account: Account, fault: FaultLife) -> Iterator[Event]:
@@ -90,7 +90,7 @@ def _ending(account: Account, fault: FaultLife) -> Iterator[Event]:
     if fault.hit(Effect.ENDS_PROCESS) and hits_all_daemons and not restarts_repeatedly:
         yield from _restarts(account, fault, healing)
     elif Effect.DAMAGES_FILES not in fault.effects:  # healing does not repair the files
-        yield _event(fault, healing, EventKind.HEALING, healing_text(fault))
+        yield Event(Source.NEMESIS, *healing, EventKind.HEALING, healing_text(fault), fault=fault)
 
 
 def _restarts(account: Account, fault: FaultLife, healing: Span) -> Iterator[Event]:
@@ -123,11 +123,11 @@ def _restarts(account: Account, fault: FaultLife, healing: Span) -> Iterator[Eve
             max(sign.latest_ns for sign in first_signs.values()),
         )
         text = f"{nodes_text({*first_signs})} seen running again"
-        yield replace(_event(fault, span, EventKind.HEALING, text), source=Source.NODE)
+        yield Event(Source.NODE, *span, EventKind.HEALING, text, fault=fault)
     if unseen_nodes:
         span = healing if is_held_down else Span(fault.earliest_ns, healing.latest_ns)
         text = f"{nodes_text(unseen_nodes)} allowed to start again"
-        yield _event(fault, span, EventKind.HEALING, text)
+        yield Event(Source.NEMESIS, *span, EventKind.HEALING, text, fault=fault)
 
 
 def _find_next_sign(signs: Sequence[Span], from_ns: int) -> Span | None:
@@ -140,14 +140,3 @@ def _holds_down(fault: FaultLife, time_ns: int) -> bool:
     """Return whether a fault may have kept its nodes from running at a time."""
     is_active = fault.earliest_ns <= time_ns < (fault.healed_ns or inf)
     return is_active and (Effect.HOLDS_DOWN in fault.effects or fault.kind == SERIES)
-
-
-def _event(fault: FaultLife, span: Span, kind: EventKind, text: str) -> Event:
-    return Event(
-        source=Source.NEMESIS,
-        earliest_ns=span.earliest_ns,
-        latest_ns=span.latest_ns,
-        kind=kind,
-        text=text,
-        fault=fault,
-    )

@@ -178,12 +178,4 @@ def _list_deaths(held: Iterable[FaultLife], exits: Iterable[Event]) -> Iterator[
 
 
 def _term(node: str, span: Span, source: Source, text: str) -> Term:
-    beginning = Event(
-        source=source,
-        earliest_ns=span.earliest_ns,
-        latest_ns=span.latest_ns,
-        kind=EventKind.LEADER,
-        text=text,
-        node=node,
-    )
-    return Term(node=node, beginning=beginning)
+    return Term(node=node, beginning=Event(source, *span, EventKind.LEADER, text, node=node))

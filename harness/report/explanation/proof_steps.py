@@ -67,13 +67,6 @@ def _record_step(account: Account, record: Value) -> Event | None:
         case {"node": str(node), "event": str(event)} if isinstance(record, dict):
             if (span := account.records.span_of(record)) is None:
                 return None
-            return Event(
-                source=Source.NODE,
-                earliest_ns=span.earliest_ns,
-                latest_ns=span.latest_ns,
-                kind=EventKind.PROOF,
-                text=f"{account.label(node)} {record_phrase(record)}",
-                node=node,
-                record=event,
-            )
+            text = f"{account.label(node)} {record_phrase(record)}"
+            return Event(Source.NODE, *span, EventKind.PROOF, text, node=node, record=event)
     return None

@@ -74,14 +74,7 @@ def _list_harness_events(account: Account) -> Iterator[Event]:
 
 
 def _make_note_event(time_ns: int, text: str, node: str | None) -> Event:
-    return Event(
-        source=Source.HARNESS,
-        earliest_ns=time_ns,
-        latest_ns=time_ns,
-        kind=EventKind.DETAIL,
-        text=text,
-        node=node,
-    )
+    return Event(Source.HARNESS, time_ns, time_ns, EventKind.DETAIL, text, node=node)
 
 
 def _list_trace_events(account: Account, node: str, trace: Trace) -> Iterator[Event]:
@@ -90,12 +83,5 @@ def _list_trace_events(account: Account, node: str, trace: Trace) -> Iterator[Ev
         filled: dict[str, Value] = {
             name: value for name, value in record.items() if value not in (None, "", [], {})
         }
-        yield Event(
-            source=Source.NODE,
-            earliest_ns=span.earliest_ns,
-            latest_ns=span.latest_ns,
-            kind=EventKind.DETAIL,
-            text=record_text(filled),
-            node=node,
-            record=event_of(record),
-        )
+        text = record_text(filled)
+        yield Event(Source.NODE, *span, EventKind.DETAIL, text, node=node, record=event_of(record))
