@@ -16,7 +16,6 @@ from splitbrain.report.checker_text import (
     sort_worst_first,
 )
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.objectives import HEADINGS, list_objective_rows
 from splitbrain.report.terminal.indented import table_of
 
 STATUS_STYLES: Mapping[Status, str] = {
@@ -83,20 +82,5 @@ def draw_figure_table(
 ) -> Table | None:
     """Draw a table of figures; return None if its checker has no such figures."""
     rows = figures.rows(verdicts, glyphs)
-    if not rows:
-        return None
-    table = table_of(glyphs, ["left", *["right"] * len(figures.columns)], ["", *figures.columns])
-    for row in rows:
-        table.add_row(*map(Text, row))
-    return table
-
-
-def draw_objective_table(verdicts: Mapping[str, Verdict], glyphs: Glyphs) -> Table | None:
-    """Draw each objective with its measured value; return None if the run has none."""
-    rows = list_objective_rows(verdicts, glyphs)
-    if not rows:
-        return None
-    table = table_of(glyphs, ["left", "right", "right", "left", "wrapped"], HEADINGS)
-    for row in rows:
-        table.add_row(*map(Text, row))
-    return table
+    columns = ["left", *["right"] * len(figures.columns)]
+    return table_of(glyphs, columns, ["", *figures.columns], rows) if rows else None

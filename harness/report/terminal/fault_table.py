@@ -6,11 +6,9 @@ from rich.table import Table
 from rich.text import Text
 
 from splitbrain.core.fault_history import FaultLife
-from splitbrain.report import builds
 from splitbrain.report.explanation.account import Account
 from splitbrain.report.fault_text import fault_cells, fault_reasons, fault_state
 from splitbrain.report.glyphs import Glyphs
-from splitbrain.report.impact import HEADINGS, list_impact_rows
 from splitbrain.report.terminal.indented import table_of
 
 _STATE_STYLES = {
@@ -37,20 +35,4 @@ def fault_table(account: Account, glyphs: Glyphs) -> Table:
         cells = fault_cells(fault, account, glyphs)
         state = fault_state(fault)
         table.add_row(*map(Text, cells), Text(state, _STATE_STYLES[state]))
-    return table
-
-
-def draw_build_table(account: Account, glyphs: Glyphs) -> Table:
-    """Return the table of the builds that the nodes were asked to run, and ran."""
-    table = table_of(glyphs, ("left", "right", "wrapped", "wrapped", "wrapped"), builds.HEADINGS)
-    for row in builds.list_build_rows(account, glyphs):
-        table.add_row(*map(Text, row))
-    return table
-
-
-def draw_impact_table(account: Account, glyphs: Glyphs) -> Table:
-    """Return the table of what clients got before, during and after each fault."""
-    table = table_of(glyphs, ["right" if heading else "left" for heading in HEADINGS], HEADINGS)
-    for row in list_impact_rows(account.impacts, glyphs):
-        table.add_row(*map(Text, row))
     return table

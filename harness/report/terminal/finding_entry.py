@@ -30,7 +30,5 @@ def show_entry(console: Console, entry: Entry) -> None:
 
 def _evidence_table(lines: Sequence[str], glyphs: Glyphs) -> Table:
     """Return lines that begin with a time as a table, so that long ones wrap beside the times."""
-    table = table_of(glyphs, ["right", "wrapped"])
-    for line in lines:
-        table.add_row(*(Text(glyphs.text(cell, LINE_LIMIT)) for cell in time_and_text(line)))
-    return table
+    rows = ([glyphs.text(cell, LINE_LIMIT) for cell in time_and_text(line)] for line in lines)
+    return table_of(glyphs, ["right", "wrapped"], rows=rows)

@@ -16,26 +16,15 @@ from rich.text import Text
 
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
-from splitbrain.report import builds, headline
+from splitbrain.report import builds, headline, impact, objectives
 from splitbrain.report.checker_text import FIGURE_TABLES
 from splitbrain.report.fault_text import fault_summary
-from splitbrain.report.impact import describe_impact_table
 from splitbrain.report.scene import Scene
 from splitbrain.report.subject import needed_faults
 from splitbrain.report.terminal.anomaly_card import anomaly_card, minimal_card
-from splitbrain.report.terminal.checker_table import (
-    STATUS_STYLES,
-    checker_table,
-    draw_figure_table,
-    draw_objective_table,
-)
-from splitbrain.report.terminal.fault_table import (
-    draw_build_table,
-    draw_fault_reasons,
-    draw_impact_table,
-    fault_table,
-)
-from splitbrain.report.terminal.indented import Indented, Paragraph
+from splitbrain.report.terminal.checker_table import STATUS_STYLES, checker_table, draw_figure_table
+from splitbrain.report.terminal.fault_table import draw_fault_reasons, fault_table
+from splitbrain.report.terminal.indented import Indented, Paragraph, table_of
 from splitbrain.report.terminal.screen import badge, command_lines
 from splitbrain.report.terminal.step_table import draw_step_table
 from splitbrain.report.terminal.story import clue_blocks, logs_block, steps_block
@@ -112,21 +101,25 @@ def _draw_tables(result: RunResult, scene: Scene) -> Iterator[RenderableType]:
         yield _draw_section(
             "checkers", "", checker_table(result.verdicts, glyphs, reasons_shown=shown)
         )
-    if (table := draw_objective_table(result.verdicts, glyphs)) is not None:
-        yield _draw_section("objectives", "", table)
+    if rows := objectives.list_objective_rows(result.verdicts, glyphs):
+        columns = ["left", "right", "right", "left", "wrapped"]
+        yield _draw_section("objectives", "", table_of(glyphs, columns, objectives.HEADINGS, rows))
     if scene.account.script_steps:
         yield _draw_section("steps", "", draw_step_table(scene.account, glyphs))
     if faults := scene.account.injected:
         body = Group(fault_table(scene.account, glyphs), *draw_fault_reasons(faults, glyphs))
         yield _draw_section("faults", fault_summary(faults, glyphs), body)
-    if builds.list_build_changes(scene.account):
-        yield _draw_section("builds", builds.CAPTION, draw_build_table(scene.account, glyphs))
-    if scene.account.impacts:
-        caption = describe_impact_table(scene.account.impacts)
-        yield _draw_section("impact", caption, draw_impact_table(scene.account, glyphs))
+    if rows := builds.list_build_rows(scene.account, glyphs):
+        columns = ["left", "right", "wrapped", "wrapped", "wrapped"]
+        table = table_of(glyphs, columns, builds.HEADINGS, rows)
+        yield _draw_section("builds", builds.CAPTION, table)
+    if impacts := scene.account.impacts:
+        columns = ["right" if heading else "left" for heading in impact.HEADINGS]
+        table = table_of(glyphs, columns, impact.HEADINGS, impact.list_impact_rows(impacts, glyphs))
+        yield _draw_section("impact", impact.describe_impact_table(impacts), table)
     for figures in FIGURE_TABLES:
-        if (table := draw_figure_table(figures, result.verdicts, glyphs)) is not None:
-            yield _draw_section(figures.name, figures.about, table)
+        if (drawn := draw_figure_table(figures, result.verdicts, glyphs)) is not None:
+            yield _draw_section(figures.name, figures.about, drawn)
 
 
 def _draw_section(name: str, summary: str, body: RenderableType) -> RenderableType:

@@ -15,8 +15,13 @@ from splitbrain.report.glyphs import Glyphs
 INDENT = 2
 
 
-def table_of(glyphs: Glyphs, columns: Sequence[str], heads: Sequence[str] = ()) -> Table:
-    """Return an empty table without lines.
+def table_of(
+    glyphs: Glyphs,
+    columns: Sequence[str],
+    heads: Sequence[str] = (),
+    rows: Iterable[Iterable[str]] = (),
+) -> Table:
+    """Return a table without lines. The cells of `rows` must be escaped already.
 
     columns: "left" or "right", or "wrapped" if its cells may take several lines.
     """
@@ -31,6 +36,8 @@ def table_of(glyphs: Glyphs, columns: Sequence[str], heads: Sequence[str] = ()) 
             no_wrap=not wraps,
             overflow="fold" if wraps else glyphs.overflow,
         )
+    for row in rows:
+        table.add_row(*map(Text, row))
     return table
 
 

@@ -51,10 +51,7 @@ def proof_table(items: Sequence[Value], glyphs: Glyphs, width: int) -> Renderabl
     columns = [
         "right" if column_types <= {int, float, type(None)} else "left" for column_types in types
     ]
-    table = table_of(glyphs, columns, heads)
-    for row in rows:
-        table.add_row(*map(Text, row))
-    return table
+    return table_of(glyphs, columns, heads, rows)
 
 
 def _lines(items: Sequence[Value], glyphs: Glyphs, width: int) -> Text:
