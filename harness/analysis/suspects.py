@@ -237,6 +237,7 @@ def is_write(operation: Operation, meanings: Meanings) -> bool:
 
 def is_loss(anomaly: Anomaly) -> bool:
     """Return whether an anomaly says that data is gone."""
+    # "unseen" is a write to a log that readers never got, so it is treated like lost data.
     return severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen"
 
 

@@ -117,16 +117,7 @@ def read_earlier_findings(store: Path, system: str) -> Sequence[EarlierFinding]:
         except msgspec.ValidationError as error:
             raise UsageError(f"{file} is damaged: {error}", advice="delete it") from error
         if plan.system == system:
-            symptom = Symptom(str(value["checker"]), str(value["anomaly"]), details.signature)
-            findings.append(
-                EarlierFinding(
-                    file=file,
-                    symptom=symptom,
-                    plan=plan,
-                    triggers=details.triggers,
-                    needs=details.needs,
-                    consequences=details.consequences,
-                    has_former_name=details.has_former_name,
-                )
-            )
+            fields = msgspec.structs.asdict(details)
+            symptom = Symptom(str(value["checker"]), str(value["anomaly"]), fields.pop("signature"))
+            findings.append(EarlierFinding(file=file, symptom=symptom, plan=plan, **fields))
     return findings

@@ -25,6 +25,7 @@ from itertools import product
 from math import inf
 
 from splitbrain import catalog
+from splitbrain.analysis.suspects import is_loss
 from splitbrain.core.bug import Cause, KnownFinding
 from splitbrain.core.effects import KILL, REBOOT, Effect, declared_effects
 from splitbrain.core.evidence import Evidence
@@ -34,14 +35,7 @@ from splitbrain.core.findings import Symptom, former_signature, list_signatures
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.run import MatchedFinding, Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import (
-    Anomaly,
-    Failure,
-    Severity,
-    Verdict,
-    found_anomalies,
-    severity_of,
-)
+from splitbrain.core.verdict import Anomaly, Failure, Verdict, found_anomalies
 from splitbrain.findings.matching import covers_symptom
 from splitbrain.findings.triggers import find_former_triggers, infer_triggers
 
@@ -311,8 +305,7 @@ def _find_latest_cause_ns(anomaly: Anomaly) -> float:
     That is the end of its last operation. For lost data there is no such bound, because the anomaly
     may list only the write, which was lost at some later time.
     """
-    # "unseen" is a write to a log that readers never got, so it is treated like lost data.
-    if severity_of(anomaly.name)[0] is Severity.LOST or anomaly.name == "unseen":
+    if is_loss(anomaly):
         return inf
     return max((operation.end_ns or inf for operation in anomaly.operations), default=inf)
 

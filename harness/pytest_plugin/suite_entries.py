@@ -60,7 +60,7 @@ def _summarize_run(result: RunResult, expected: Collection[str] = ()) -> SuiteEn
     """Return the entry of a run. expected: the anomalies that its test requires."""
     # The account has what happened in the run, such as the faults that took hold (`held`).
     account = Account.of(result.evidence)
-    anomalies = list(dict.fromkeys(anomaly.name for _, anomaly in found_anomalies(result.verdicts)))
+    entry = _summarize_verdicts(result)
     main_anomaly = subject_of(result)  # normally the worst; None if there is no anomaly
 
     # A fault that met no request says nothing about outages.
@@ -72,19 +72,13 @@ def _summarize_run(result: RunResult, expected: Collection[str] = ()) -> SuiteEn
         bug_and_seed = names_text(result.plan, UNICODE)
         title = " · ".join([title, bug_and_seed, *_list_settings(result)])
 
-    return SuiteEntry(
-        status=result.status,
-        counts={result.status: 1},
+    return structs.replace(
+        entry,
         title=title,
         reason=why(result, UNICODE) if main_anomaly is None else sentence(account, main_anomaly),
-        anomalies=anomalies,
-        is_expected=bool(expected) and all(name in anomalies for name in expected),
-        guarantees=_list_guarantees(result),
-        own_checkers=list_own_checkers(result.verdicts),
+        is_expected=bool(expected) and all(name in entry.anomalies for name in expected),
         faults=dict(Counter(fault.shown_kind for fault in account.injected if fault.took_hold)),
         outage_s=max(outages_s, default=None),
-        objectives=select_worst_results(read_objective_results(result.verdicts)),
-        warnings=all_warnings(result, UNICODE),
         path=str(result.path.absolute()),
         seed=None if result.plan is None else result.plan.seed,
     )
@@ -134,14 +128,17 @@ def _summarize_without_evidence(result: RunResult) -> SuiteEntry:
     states_by_kind = _read_figures(result, "faults", "kinds")
     faults = {kind: states["active"] for kind, states in states_by_kind.items() if states["active"]}
     outage_s = _read_figures(result, "stats", "main").get("longest_outage_s")
+    entry = _summarize_verdicts(result)
+    return structs.replace(entry, faults=faults, outage_s=outage_s if faults else None)
+
+
+def _summarize_verdicts(result: RunResult) -> SuiteEntry:
     return SuiteEntry(
         status=result.status,
         counts={result.status: 1},
-        anomalies=[anomaly.name for _, anomaly in found_anomalies(result.verdicts)],
+        anomalies=[*dict.fromkeys(anomaly.name for _, anomaly in found_anomalies(result.verdicts))],
         guarantees=_list_guarantees(result),
         own_checkers=list_own_checkers(result.verdicts),
-        faults=faults,
-        outage_s=outage_s if faults else None,
         objectives=select_worst_results(read_objective_results(result.verdicts)),
         warnings=all_warnings(result, UNICODE),
     )
