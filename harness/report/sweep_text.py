@@ -6,7 +6,7 @@ from pathlib import Path
 
 from splitbrain.core.verdict import Status
 from splitbrain.report.commands import command_line, short_path
-from splitbrain.report.glyphs import UNICODE
+from splitbrain.report.glyphs import ASCII, UNICODE, Glyphs
 from splitbrain.report.suite import SuiteEntry
 from splitbrain.store.sweep_file import SWEEP_FILE, Finding, Outcome, Point, Sweep
 from splitbrain.util.plurals import count_text, first_few
@@ -83,16 +83,9 @@ def describe_sweep(sweep: Sweep, folder: Path) -> list[str]:
 
 def describe_finding(sweep: Sweep, finding: Finding) -> list[str]:
     """Return escaped lines with the failure, the ends of its window, and how to repeat it."""
-    faults: dict[str, list[str]] = {}
-    for trial in map(sweep.get_trial, finding.trials):
-        faults.setdefault(trial.point, []).append(trial.fault.replace("-", " "))
-    first, *later = faults
-    ends = {"from": first, "until": later[-1]} if later else {"at": first}
-
-    points = {point.name: point for point in sweep.points}
     lines = [_describe_failure(finding)]
-    for word, name in ends.items():
-        lines.append(f"  {word:6} {describe_point(points[name])}: {', '.join(faults[name])}")
+    for word, (point, faults) in find_window_ends(sweep, finding).items():
+        lines.append(f"  {word:6} {describe_point(point)}: {', '.join(faults).replace('-', ' ')}")
     if finding.failure.remark:
         lines.append(f"  after  {UNICODE.text(finding.failure.remark, _ERROR_CELLS)}")
     if finding.failure.confirmation:
@@ -101,11 +94,26 @@ def describe_finding(sweep: Sweep, finding: Finding) -> list[str]:
     return [*lines, f"  replay {finding.failure.replay}"] if finding.failure.replay else lines
 
 
+def find_window_ends(sweep: Sweep, finding: Finding) -> dict[str, tuple[Point, list[str]]]:
+    """Return the first and the last point of a finding, each with the faults that fail there."""
+    faults: dict[str, list[str]] = {}
+    for trial in map(sweep.get_trial, finding.trials):
+        faults.setdefault(trial.point, []).append(trial.fault)
+    points = {point.name: point for point in sweep.points}
+    first, *later = ((points[name], names) for name, names in faults.items())
+    return {"from": first, "until": later[-1]} if later else {"at": first}
+
+
+def name_parties(point: Point, glyphs: Glyphs) -> str:
+    """Return who acts at a point, and on whom. A reply keeps the order of its request."""
+    if point.is_reply:
+        return f"{point.target} {glyphs.left} {point.source}"
+    return f"{point.source} {glyphs.right} {point.target}" if point.target else point.source
+
+
 def describe_point(point: Point) -> str:
     """Return an escaped text such as "worker <- broker  BRPOP celery"."""
-    parties = f"{point.source} -> {point.target}" if point.target else point.source
-    if point.is_reply:
-        parties = f"{point.target} <- {point.source}"
+    parties = name_parties(point, ASCII)
     place = f" ({point.line})" if point.line else ""
     return f"{UNICODE.text(parties)}  {UNICODE.text(point.text, _POINT_CELLS)}{UNICODE.text(place)}"
 

@@ -16,6 +16,7 @@ from splitbrain.report.page.sweep_diagram import (
     name_fault,
     write_lane_styles,
 )
+from splitbrain.report.sweep_text import find_window_ends, name_parties
 from splitbrain.store.sweep_file import Finding, Sweep
 from splitbrain.util.plurals import count_text
 
@@ -59,29 +60,14 @@ def _describe_finding(sweep: Sweep, number: int) -> Mapping[str, object]:
 
 
 def _describe_window(sweep: Sweep, finding: Finding) -> list[Mapping[str, object]]:
-    """Return the first and the last point of a finding, each with the faults that fail there."""
-    faults: dict[str, list[str]] = {}
-    for trial in sweep.trials:
-        if trial.name in finding.trials:
-            faults.setdefault(trial.point, []).append(name_fault(trial.fault))
-    points = [it for it in enumerate(sweep.points, 1) if it[1].name in faults]
-    ends = zip(("at",), points, strict=False)
-    if len(points) > 1:
-        ends = zip(("from", "until"), (points[0], points[-1]), strict=True)
-
-    rows: list[Mapping[str, object]] = []
-    for word, (number, point) in ends:
-        parties = f"{point.source} → {point.target}" if point.target else point.source
-        if point.is_reply:
-            parties = f"{point.target} ← {point.source}"
-        rows.append(
-            {
-                "word": word,
-                "number": number,
-                "parties": UNICODE.text(parties, TEXT_LIMIT),
-                "text": UNICODE.text(point.text, TEXT_LIMIT),
-                "line": UNICODE.text(point.line, TEXT_LIMIT),
-                "faults": ", ".join(faults[point.name]),
-            }
-        )
-    return rows
+    return [
+        {
+            "word": word,
+            "number": sweep.points.index(point) + 1,
+            "parties": UNICODE.text(name_parties(point, UNICODE), TEXT_LIMIT),
+            "text": UNICODE.text(point.text, TEXT_LIMIT),
+            "line": UNICODE.text(point.line, TEXT_LIMIT),
+            "faults": ", ".join(map(name_fault, faults)),
+        }
+        for word, (point, faults) in find_window_ends(sweep, finding).items()
+    ]
