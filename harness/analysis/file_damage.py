@@ -11,7 +11,6 @@ from typing import NamedTuple
 from splitbrain.core.clues import Clue
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
-from splitbrain.core.journal import FaultState
 from splitbrain.core.value import Value
 
 # The maximum number of clues that `file_damage` returns.
@@ -41,16 +40,11 @@ def file_damage(
     same damage, it is reported only for the first of them.
     ignored: nodes whose files do not matter.
     """
-    proofs = {
-        event.fault: event.proof
-        for _, event in evidence.faults or ()
-        if event.state == FaultState.ACTIVE
-    }
     clues: list[Clue] = []
     reported_keys: set[str] = set()
     for fault in faults:
         damage_by_key: dict[str, list[_Damage]] = {}
-        for damage in _list_damage(_as_mapping(proofs.get(fault.id))):
+        for damage in _list_damage(fault):
             if damage.key not in reported_keys and damage.node not in ignored:
                 damage_by_key.setdefault(damage.key, []).append(damage)
         reported_keys.update(damage_by_key)
@@ -72,16 +66,16 @@ def _build_clue(group: Sequence[_Damage], fault: FaultLife, origin_ns: int) -> C
     )
 
 
-def _list_damage(proof: Mapping[str, Value]) -> Iterator[_Damage]:
+def _list_damage(fault: FaultLife) -> Iterator[_Damage]:
     """Yield all damage that the proof of one fault records."""
+    proof = _as_mapping(fault.proof)
     crash = "power cut" if "power" in proof else "crash"
-    for node, held in _by_node(proof.get("held")):
-        if "file" in held:
-            text = f"the {crash} came at the system call {held.get('call')} on {held['file']}"
-            yield _Damage(node, key=text, text=text)
-
+    for node, held in fault.held_calls.items():
+        text = f"the {crash} came at the system call {held.get('call')} on {held['file']}"
+        yield _Damage(node, key=text, text=text)
     # The entries of the nodes are below "power" if the proof has that, and else at its top level.
-    for node, node_proof in _by_node(proof.get("power") or {**proof}):
+    for node, entry in _as_mapping(proof.get("power") or fault.proof).items():
+        node_proof = _as_mapping(entry)
         yield from _describe_shortened_files(node, _as_mapping(node_proof.get("shortened")))
         if corruption := _describe_corruption(node_proof):
             yield _Damage(node, key=corruption, text=corruption)
@@ -117,10 +111,6 @@ def _describe_corruption(node_proof: Mapping[str, Value]) -> str | None:
         case {"file": file, "what": what}:  # the form in which the simulator records it
             return f"{file} was corrupted ({what})"
     return None
-
-
-def _by_node(proof: Value) -> Iterator[tuple[str, Mapping[str, Value]]]:
-    return ((node, _as_mapping(node_proof)) for node, node_proof in _as_mapping(proof).items())
 
 
 def _as_mapping(value: Value) -> Mapping[str, Value]:

@@ -178,11 +178,6 @@ class LogLine(NamedTuple):
         return self.precision_ns >= 10**9
 
 
-def dated_lines(log: Log, time: NodeTime) -> Iterator[tuple[int | None, str]]:
-    """Yield the time and the text of each of `log_lines`."""
-    return ((line.time_ns, line.text) for line in log_lines(log, time))
-
-
 def log_lines(log: Log, time: NodeTime) -> Iterator[LogLine]:
     """Yield the last lines of a log. Its time zone is guessed from the beginning of the run."""
     time_ns: int | None = None

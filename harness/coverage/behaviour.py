@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.analysis.node_time import NodeTime, dated_lines
+from splitbrain.analysis.node_time import NodeTime, log_lines
 from splitbrain.core.columns import CodedColumn, Integers
 from splitbrain.core.evidence import Evidence, Log, Message, Trace
 from splitbrain.core.fault_history import FaultLife, fault_lives
@@ -140,14 +140,10 @@ def _extract_from_trace(
 
     If the time of any record is unknown, the whole trace counts as `UNDATED`.
     """
-    records = trace.records
-    # `time.of` converts the node's wall clock to the run's clock, on which faults are recorded.
-    wall_ns = records[0].get("wall_ns") if records else None
-    first_ns = time.of(node, wall_ns) if isinstance(wall_ns, int) else None
     faults_at_time = faults_seen_from(node).at
     is_dated = True
     seen: set[tuple[str, _Fields]] = set()
-    for piece, times in timed_pieces(records, first_ns):
+    for piece, times in timed_pieces(trace, node, time):
         is_dated = times is not None
         faults_of_records = (
             [UNDATED] * len(piece) if times is None else map(faults_at_time, times.tolist())
@@ -183,7 +179,7 @@ def _extract_from_log(
 ) -> Iterator[Behaviour]:
     node_faults = faults_seen_from(log.node)
     masked_lines: dict[str, str] = {}  # most lines differ from earlier ones only in digits
-    for time_ns, line in dated_lines(log, time):
+    for time_ns, line, _, _ in log_lines(log, time):
         without_digits = line.translate(_DELETE_DIGITS)
         masked_line = masked_lines.get(without_digits)
         if masked_line is None:
@@ -242,15 +238,18 @@ def _extract_from_message(message: Message, faults_seen_from: ActiveFaults) -> B
 
 
 def timed_pieces(
-    records: Iterable[Mapping[str, Value]], first_ns: int | None
+    trace: Trace, node: str, time: NodeTime
 ) -> Iterator[tuple[Sequence[Mapping[str, Value]], Integers | None]]:
-    """Yield the records in pieces of `AT_ONCE`, each with its `trace_times`.
+    """Yield the records of a node's trace in pieces of `AT_ONCE`, each with its `trace_times`.
 
-    first_ns: the time of the first record. Each later piece is timed from an anchor, the last
+    The first record is dated by its wall clock. Each later piece is timed from an anchor, the last
     record before it. So if the times of one piece are unknown (None), so are all later ones.
     """
+    records = trace.records
     anchor: list[Mapping[str, Value]] = []
-    anchor_ns = first_ns
+    # `time.of` converts the node's wall clock to the run's clock, on which faults are recorded.
+    wall_ns = records[0].get("wall_ns") if records else None
+    anchor_ns = time.of(node, wall_ns) if isinstance(wall_ns, int) else None
     for piece in map(list, batched(records, AT_ONCE, strict=False)):
         times = None if anchor_ns is None else trace_times([*anchor, *piece], anchor_ns)
         if times is None:

@@ -15,9 +15,7 @@ def traced_messages(evidence: Evidence) -> tuple[Message, ...] | None:
     if not any("message-sent" in event_counts(trace) for trace in traces):
         return None
     for trace in traces:
-        wall_ns = trace.records[0].get("wall_ns") if trace.records else None
-        first_ns = clock.of(trace.node, wall_ns) if isinstance(wall_ns, int) else None
-        for records, times in timed_pieces(trace.records, first_ns):
+        for records, times in timed_pieces(trace, trace.node, clock):
             if times is None:
                 continue
             for record, time_ns in zip(records, times.tolist(), strict=True):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.analysis.node_time import NodeTime, dated_lines
+from splitbrain.analysis.node_time import NodeTime, log_lines
 from splitbrain.core.evidence import Evidence, Log
 
 
@@ -18,4 +18,5 @@ from splitbrain.core.evidence import Evidence, Log
 )
 def test_a_line_is_split_into_its_time_and_its_text(line):
     log = Log(node="n1", daemon="db", text=line)
-    assert [*dated_lines(log, NodeTime(Evidence(epoch_ns=0)))] == [(7 * 10**9, "ready")]
+    [line] = log_lines(log, NodeTime(Evidence(epoch_ns=0)))
+    assert (line.time_ns, line.text) == (7 * 10**9, "ready")
