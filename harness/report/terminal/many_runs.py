@@ -1,6 +1,6 @@
 """The full report of a hunt or a series of seeds, for `--verbose` and `splitbrain show`."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from pathlib import Path
 
 from rich.console import Console
@@ -76,8 +76,9 @@ def _show_campaign(console: Console, summary: CampaignSummary) -> None:
     _show_lines(console, [*summary_rule_lines(summary.rules)])
     repeat_command = f"again   {summary.command or 'splitbrain run'} --seed"
     for failure in summary.failures:
-        _show_failure(console, failure, [f"{repeat_command} {seed}" for seed in failure.seeds[:1]])
-        _show_seeds(console, failure, failure.stored, most=REASONS_SHOWN)
+        _show_heading(console, Status.INVALID, str(failure.failure))
+        _show_lines(console, [f"{repeat_command} {seed}" for seed in failure.seeds[:1]])
+        _show_seeds(console, failure)
     for group in summary.unknown_reasons[:UNKNOWN_SHOWN]:
         _show_unknown(console, group)
         _show_lines(console, [f"{repeat_command} {seed}" for seed in group.seeds[:1]])
@@ -150,21 +151,19 @@ def _show_coverage(console: Console, summary: HuntSummary) -> None:
         console.print(part)
 
 
-def _show_seeds(
-    console: Console, failure: FailureGroup, stored: Mapping[int, str], *, most: int
-) -> None:
+def _show_seeds(console: Console, failure: FailureGroup) -> None:
     """Print each failing seed with what proves its failure, and where its run is stored."""
     glyphs = glyphs_for(console)
-    digits = len(str(max(failure.seeds[:most], default=0)))
-    for seed in failure.seeds[:most]:
+    shown = failure.seeds[:REASONS_SHOWN]
+    digits = len(str(max(shown, default=0)))
+    for seed in shown:
         table = table_of(glyphs, ["right", "wrapped"])
         reason = Text(glyphs.text(failure.reasons.get(seed, ""), REASON_LIMIT))
         table.add_row(Text(f"{seed:>{digits}}", "dim"), reason)
         console.print(Indented(table))
-        if seed in stored:
-            _show_lines(console, [f"{'':{digits}}  stored in {stored[seed]}"])
-    more = len(failure.seeds) - most
-    if more > 0:
+        if seed in failure.stored:
+            _show_lines(console, [f"{'':{digits}}  stored in {failure.stored[seed]}"])
+    if more := len(failure.seeds) - len(shown):
         console.print(Indented(Text(f"and {count_text(more, 'seed')} more", "dim")))
 
 
@@ -172,11 +171,6 @@ def _show_heading(console: Console, status: Status, text: str) -> None:
     shown = glyphs_for(console).text(text, TEXT_LIMIT)
     console.print()
     console.print(Text(shown, style=f"bold {STATUS_STYLES[status]}"))
-
-
-def _show_failure(console: Console, group: FailureGroup, lines: Iterable[str]) -> None:
-    _show_heading(console, Status.INVALID, str(group.failure))
-    _show_lines(console, lines)
 
 
 def _show_unknown(console: Console, group: UnknownGroup) -> None:
