@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from . import paths
+from .tool import RefusedError, nft
 
 _LARGE_PRIME = 0x9E3779B97F4A7C55
 
@@ -51,6 +53,23 @@ class Layers:
             self._path.unlink(missing_ok=True)
             paths.forget(self._kind)
         return [self._kind] if active else []
+
+
+class TableLayers(Layers):
+    """Layers that each have an nftables table, which healing deletes. prefix: for its name."""
+
+    def __init__(self, kind: str, prefix: str) -> None:
+        super().__init__(kind, self._delete_ended_tables)
+        self._prefix = prefix
+
+    def name_table(self, layer: str) -> str:
+        return f"inet splitbrain_{self._prefix}_{short_name(layer)}"
+
+    def _delete_ended_tables(self, remaining_layers: dict[str, Any]) -> None:
+        """Delete the tables of the layers that are still recorded, but are not to remain."""
+        for layer in self.all().keys() - remaining_layers.keys():
+            with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
+                nft(f"delete table {self.name_table(layer)}")
 
 
 def short_name(layer: str) -> str:

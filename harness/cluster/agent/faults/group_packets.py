@@ -10,39 +10,34 @@ pass are counted, so that the run can warn that they were spared.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterator
 from typing import Any
 
 from .. import paths
-from ..layers import Layers, short_name
+from ..layers import TableLayers
 from ..network import expiry
-from ..tool import RefusedError, nft, run_tool
+from ..tool import RefusedError, run_tool
 from . import packets
 
 INTENT = "group_packets"
-_HOOK = "{ type filter hook prerouting priority -150; policy accept; }"
+_HOOK = "prerouting priority -150"
 _GROUP_PACKET = "meta pkttype { broadcast, multicast } meta l4proto != { 1, 2, 58 }"
 """Leaves out ICMP, IGMP and ICMPv6, by which the kernel finds its neighbours and joins groups."""
 _NEED_PROXY = ("delay_ms", "jitter_ms", "duplicate", "rate_kbit")
 _DRAWS = 1_000_000
 _SPARED = "multicast and broadcast packets passed, since only loss and corruption affect them"
+# The value of a layer is the reason why it has no rules, or None.
+_LAYERS = TableLayers(INTENT, "groups")
 
 
 def shape(request: dict[str, Any]) -> dict[str, Any]:
     """Add a "layer". "senders": for each address of a sender, the fields of `PacketFault`."""
     layer = request["layer"]
-    table = _table(layer)
+    table = _LAYERS.name_table(layer)
     _LAYERS.add(layer, None)
     try:
-        nft(
-            f"add table {table}",
-            f"add chain {table} arriving {_HOOK}",
-            f"flush chain {table} arriving",
-            *expiry.guard(table, "arriving"),
-            *(f"add rule {table} arriving {rule}" for rule in _list_rules(request["senders"])),
-        )
+        expiry.set_chain(table, "arriving", _HOOK, _list_rules(request["senders"]))
     except RefusedError as error:  # the rest of the fault works without nftables
         _LAYERS.add(layer, f"multicast and broadcast packets cannot be affected: {error}")
     return {}
@@ -69,28 +64,14 @@ def count_met(layer: str) -> dict[str, Any]:
     """Return how many group packets a layer has dropped, and whether it has spared any."""
     if problem := _LAYERS.all()[layer]:
         return {"outside": [problem]}
-    listed = run_tool("nft", "list", "table", *_table(layer).split())
+    listed = run_tool("nft", "list", "table", *_LAYERS.name_table(layer).split())
     counts = {"drop": 0, "accept": 0}
     for count, action in re.findall(r"packets (\d+) bytes \d+ (drop|accept)", listed):
         counts[action] += int(count)
     return {"met": counts["drop"], "outside": [_SPARED] if counts["accept"] else []}
 
 
-def _delete_ended_tables(remaining_layers: dict[str, Any]) -> None:
-    for layer in _LAYERS.all().keys() - remaining_layers.keys():
-        with contextlib.suppress(RefusedError):  # adding it has failed
-            nft(f"delete table {_table(layer)}")
-
-
-# The value of a layer is the reason why it has no rules, or None.
-_LAYERS = Layers(INTENT, _delete_ended_tables)
-
-
 def heal(layer: str | None) -> list[str]:
     """Remove a layer, or all for None. It counts as a packet fault, which a node names once."""
     was_active = _LAYERS.heal(layer)
     return [packets.INTENT] if was_active and packets.INTENT not in paths.intents() else []
-
-
-def _table(layer: str) -> str:
-    return f"inet splitbrain_groups_{short_name(layer)}"

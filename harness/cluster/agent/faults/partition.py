@@ -45,20 +45,15 @@ def cut(request: dict[str, Any]) -> dict[str, Any]:
     """
     paths.intend(INTENT)
     chain = short_name(request["layer"])
-    rule = f"add rule {TABLE} {chain}"
     # "to" is set when the rules are for the clients' network. The bridge between the nodes is in
     # that network too. Packets between nodes may pass the `prerouting` hook there, and must not be
     # dropped, so the `input` hook is used instead.
     where = "input" if request.get("to") else "prerouting"
-    hook = f"{{ type filter hook {where} priority -150; policy accept; }}"
-    nft(
-        f"add table {TABLE}",
-        f"add chain {TABLE} {chain} {hook}",
-        f"flush chain {TABLE} {chain}",
-        *expiry.guard(TABLE, chain),
-        f"{rule} iif lo accept",  # a peer's floating address may move to this node
-        *(f"{rule} {words}" for words in _rules(request["addresses"], request.get("to"))),
-    )
+    rules = [
+        "iif lo accept",  # a peer's floating address may move to this node
+        *_rules(request["addresses"], request.get("to")),
+    ]
+    expiry.set_chain(TABLE, chain, f"{where} priority -150", rules)
     return _read_drops(chain)
 
 
@@ -119,13 +114,7 @@ def reject(request: dict[str, Any]) -> dict[str, Any]:
     for address in request["addresses"]:
         to = f"{'ip6' if ':' in address else 'ip'} daddr {address}"
         rules += [f"{to} {action}" for action in (_COUNT_SYSTEM, *_REJECTIONS)]
-    nft(
-        f"add table {TABLE}",
-        f"add chain {TABLE} {chain} {{ type filter hook output priority 0; policy accept; }}",
-        f"flush chain {TABLE} {chain}",
-        *expiry.guard(TABLE, chain),
-        *(f"add rule {TABLE} {chain} {rule}" for rule in rules),
-    )
+    expiry.set_chain(TABLE, chain, "output priority 0", rules)
     return {"refused": [*filter(probe.is_refused, request["probed"])]}
 
 

@@ -15,7 +15,7 @@ import contextlib
 import json
 from typing import Any
 
-from ..layers import Layers, short_name
+from ..layers import TableLayers
 from ..tool import RefusedError, nft, run_tool
 
 INTENT = "partition_watch"
@@ -30,17 +30,7 @@ _CHAINS = {
     "accepted": ("prerouting priority -140", "iif lo", "ip saddr"),
     "sent": ("postrouting priority 300", "oif lo", "ip daddr"),
 }
-
-
-def _delete_ended_tables(remaining_layers: dict[str, Any]) -> None:
-    """Delete the tables of the layers that are still recorded, but are not to remain."""
-    for layer in _LAYERS.all().keys() - remaining_layers.keys():
-        with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
-            nft(f"delete table {_table(layer)}")
-
-
-_LAYERS = Layers(INTENT, _delete_ended_tables)
-"""Records the watched layers in a file. Its `heal` calls the function before it updates that."""
+_LAYERS = TableLayers(INTENT, "watch")
 
 
 def begin(request: dict[str, Any]) -> dict[str, Any]:
@@ -68,7 +58,7 @@ def _rules(request: dict[str, Any], samples: dict[str, str]) -> list[str]:
     Each chain first accepts the packets that are not to be sampled, which ends the chain for them.
     Any other packet is added to one set for each kind of sample, such as "sent_ways".
     """
-    table = _table(request["layer"])
+    table = _LAYERS.name_table(request["layer"])
 
     # Start with an empty table. Adding it first keeps `delete` from failing if there is none.
     lines = [f"add table {table}", f"delete table {table}", f"add table {table}"]
@@ -95,7 +85,7 @@ def end(request: dict[str, Any]) -> dict[str, Any]:
         return {}
     samples: dict[str, Any] = {}
     try:
-        listed = run_tool("nft", "-j", "list", "table", *_table(layer).split())
+        listed = run_tool("nft", "-j", "list", "table", *_LAYERS.name_table(layer).split())
     except RefusedError as error:
         samples["flushed"] = "No such file" in str(error)
     else:
@@ -113,7 +103,3 @@ def heal(layer: str | None) -> list[str]:
     """Remove the rules of a layer, or of all; that undoes no fault."""
     _LAYERS.heal(layer)
     return []
-
-
-def _table(layer: str) -> str:
-    return f"inet splitbrain_watch_{short_name(layer)}"

@@ -6,12 +6,11 @@ changed it has just the sequence number that the other side expects of a reset.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from typing import Any
 
 from .. import daemon_records
-from ..layers import Layers, short_name
+from ..layers import TableLayers
 from ..network import listener
 from ..tool import RefusedError, nft, run_tool
 
@@ -20,11 +19,12 @@ _HOOK = "type filter hook output priority -150"
 _TO_RESET = "@th,104,8 set 0x14"
 """Sets the flags to RST and ACK, before the checksum is computed. `tcp flags set` also writes the
 length of the header, and newer kernels then leave the packet as it is."""
+_LAYERS = TableLayers(INTENT, "reset")
 
 
 def reason(_request: dict[str, Any]) -> dict[str, Any]:
     """Return why replies cannot be changed here, or null: {"reason": ...}."""
-    script = f"table {_table('')} {{ chain o {{ {_HOOK}; {_TO_RESET}; }}; }}\n"
+    script = f"table {_LAYERS.name_table('')} {{ chain o {{ {_HOOK}; {_TO_RESET}; }}; }}\n"
     try:
         run_tool("nft", "--check", "-f", "-", stdin=script)
     except (RefusedError, OSError):
@@ -38,7 +38,7 @@ def reset(request: dict[str, Any]) -> dict[str, Any]:
     request: "layer"; "every": one of how many replies; "spared": IPv4 addresses.
     """
     layer = request["layer"]
-    table = _table(request["layer"])
+    table = _LAYERS.name_table(layer)
     names = daemon_records.known()
     ports = listener.ports([pid for name in names for pid in daemon_records.pids(name)])
     if ports and _LAYERS.all().get(layer) != ports:
@@ -54,17 +54,4 @@ def reset(request: dict[str, Any]) -> dict[str, Any]:
 
 
 COMMANDS = {"reset-reason": reason, "reset": reset}
-
-
-def _apply(layers: dict[str, Any]) -> None:
-    for layer in _LAYERS.all().keys() - layers.keys():
-        with contextlib.suppress(RefusedError):  # adding it has failed
-            run_tool("nft", "delete", "table", *_table(layer).split())
-
-
-_LAYERS = Layers(INTENT, _apply)
 heal = _LAYERS.heal
-
-
-def _table(layer: str) -> str:
-    return f"inet splitbrain_reset_{short_name(layer)}"

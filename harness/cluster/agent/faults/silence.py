@@ -12,12 +12,10 @@ A reboot removes the rules for a while. Meanwhile the peers can drop the node's 
 
 from __future__ import annotations
 
-import contextlib
 from typing import Any
 
-from ..layers import Layers, short_name
+from ..layers import TableLayers
 from ..network import expiry
-from ..tool import RefusedError, nft
 
 INTENT = "silence"
 _NEIGHBOUR_DISCOVERY = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
@@ -27,6 +25,7 @@ _SILENCING_RULES = (
     "meta skuid >= 0 accept",
     "drop",
 )
+_LAYERS = TableLayers(INTENT, "silence")
 
 
 def silence(request: dict[str, Any]) -> dict[str, Any]:
@@ -47,6 +46,7 @@ def ignore(request: dict[str, Any]) -> dict[str, Any]:
 
 
 COMMANDS = {"silence": silence, "silence-peer": ignore}
+heal = _LAYERS.heal
 
 
 def _match(field: str, addresses: list[str]) -> list[str]:
@@ -55,25 +55,5 @@ def _match(field: str, addresses: list[str]) -> list[str]:
 
 def _add_table(layer: str, hook: str, rules: list[str]) -> None:
     _LAYERS.add(layer, True)  # only the name matters, so the value is a placeholder
-    table = _table(layer)
-    nft(
-        f"add table {table}",
-        f"add chain {table} {hook} {{ type filter hook {hook} priority 10; }}",
-        f"flush chain {table} {hook}",
-        *expiry.guard(table, hook),
-        *(f"add rule {table} {hook} {rule}" for rule in (_NEIGHBOUR_DISCOVERY, *rules)),
-    )
-
-
-def _delete_ended_tables(remaining_layers: dict[str, Any]) -> None:
-    for layer in _LAYERS.all().keys() - remaining_layers.keys():
-        with contextlib.suppress(RefusedError):  # it is gone, or adding it has failed
-            nft(f"delete table {_table(layer)}")
-
-
-_LAYERS = Layers(INTENT, _delete_ended_tables)
-heal = _LAYERS.heal
-
-
-def _table(layer: str) -> str:
-    return f"inet splitbrain_silence_{short_name(layer)}"
+    table = _LAYERS.name_table(layer)
+    expiry.set_chain(table, hook, f"{hook} priority 10", (_NEIGHBOUR_DISCOVERY, *rules))

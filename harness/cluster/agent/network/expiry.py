@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
+from collections.abc import Iterable
 
 from .. import paths
 from ..tool import RefusedError, nft
@@ -21,6 +22,17 @@ TIMEOUT_S = 25
 _RENEW_S = 5
 _TABLES = paths.VOLATILE / "expiring"
 """Has a file for each table with such a set, whose time of change is that of the last renewal."""
+
+
+def set_chain(table: str, chain: str, hook: str, rules: Iterable[str]) -> None:
+    """Add or replace a filter chain that can expire, in one transaction. Raises: RefusedError."""
+    nft(
+        f"add table {table}",
+        f"add chain {table} {chain} {{ type filter hook {hook}; policy accept; }}",
+        f"flush chain {table} {chain}",
+        *guard(table, chain),
+        *(f"add rule {table} {chain} {rule}" for rule in rules),
+    )
 
 
 def guard(table: str, chain: str) -> list[str]:
