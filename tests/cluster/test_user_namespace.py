@@ -1,5 +1,6 @@
 """Why an ordinary user cannot have embedded hosts, with a fix for each reason."""
 
+import ctypes
 import os
 import struct
 import subprocess
@@ -8,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from splitbrain.cluster.embedded import cached_packages, preflight, setgroups, user_namespace
+from splitbrain.cluster.agent.files import seccomp
+from splitbrain.cluster.embedded import cached_packages, preflight, user_namespace
 from splitbrain.cluster.embedded.preflight import Signs, no_linux, refusal
 from splitbrain.cluster.embedded.root_files import root_of_trees, whole_root
 
@@ -127,8 +129,9 @@ def test_outer_user_is_read_from_the_id_map(monkeypatch):
 
 def test_filter_replaces_only_setgroups():
     """Interpret the filter as the kernel would for a system call."""
-    program = setgroups.filter_program(0xC000003E, 116)
-    steps = list(struct.iter_unpack("=HBBI", program))
+    program = seccomp.make_filter(0xC000003E, [116], 0x00050000)
+    length, address = struct.unpack("HP", program)
+    steps = list(struct.iter_unpack("=HBBI", ctypes.string_at(address, 8 * length)))
 
     def decide(architecture: int, number: int) -> int:
         position, word = 0, 0

@@ -49,6 +49,27 @@ class Call(NamedTuple):
     arguments: list[int]
 
 
+class Filter(ctypes.Structure):
+    """A `struct sock_fprog`: the number of steps of a BPF program, and their code."""
+
+    _fields_ = (("length", ctypes.c_ushort), ("code", ctypes.c_char_p))
+
+
+def make_filter(architecture: int, numbers: Sequence[int], verdict: int) -> Filter:
+    """Return a filter that gives these calls of one architecture a verdict, and allows others."""
+    # Each step is (opcode, steps to skip if true, steps to skip if false, operand). Another
+    # architecture jumps to `_ALLOW`, and each of the numbers to the verdict.
+    steps = [
+        (_LOAD, 0, 0, _ARCHITECTURE_AT),
+        (_JUMP_IF_EQUAL, 0, len(numbers) + 1, architecture),
+        (_LOAD, 0, 0, _NUMBER_AT),
+        *((_JUMP_IF_EQUAL, len(numbers) - at, 0, number) for at, number in enumerate(numbers)),
+        (_RETURN, 0, 0, _ALLOW),
+        (_RETURN, 0, 0, verdict),
+    ]
+    return Filter(len(steps), b"".join(struct.pack("HBBI", *step) for step in steps))
+
+
 def is_supported() -> bool:
     """Return whether this kernel is new enough, and its processor a known one."""
     system = os.uname()
@@ -62,19 +83,7 @@ def listen_to(numbers: Sequence[int]) -> int | None:
     None if the kernel refuses, as in some containers.
     """
     seccomp, architecture = _MACHINES[os.uname().machine]
-
-    # A BPF program. Each step is (opcode, steps to skip if true, steps to skip if false, operand).
-    # Another architecture jumps to `_ALLOW`, and each of the numbers to `_NOTIFY`.
-    steps = [
-        (_LOAD, 0, 0, _ARCHITECTURE_AT),
-        (_JUMP_IF_EQUAL, 0, len(numbers) + 1, architecture),
-        (_LOAD, 0, 0, _NUMBER_AT),
-        *((_JUMP_IF_EQUAL, len(numbers) - at, 0, number) for at, number in enumerate(numbers)),
-        (_RETURN, 0, 0, _ALLOW),
-        (_RETURN, 0, 0, _NOTIFY),
-    ]
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    program = ctypes.byref(make_filter(architecture, numbers, _NOTIFY))
     for optional in (_IGNORE_SIGNALS, 0):  # the first needs Linux 5.19
         flags = _KEEP_SPECULATION | _NEW_LISTENER | optional
         listener: int = ctypes.CDLL(None).syscall(seccomp, _SET_FILTER, flags, program)
