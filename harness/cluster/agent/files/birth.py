@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import stat
 import struct
 
-# For statx(2): AT_FDCWD, AT_SYMLINK_NOFOLLOW and STATX_BTIME.
-_CURRENT_FOLDER = -100
+from .linux_calls import statx
+
+# For statx(2): AT_SYMLINK_NOFOLLOW and STATX_BTIME.
 _NO_FOLLOW = 0x100
 _BIRTH_TIME = 0x800
 _STATX = struct.Struct("=I76xqI164x")
 """Fields of `struct statx`: the mask of valid ones, and the birth in seconds and nanoseconds."""
-_statx = getattr(ctypes.CDLL(None), "statx", None)
 
 
 def birth_ns(path: str) -> int | None:
     """Return when a file was created; None if it is missing or its file system does not tell."""
-    buffer = ctypes.create_string_buffer(_STATX.size)
-    if not _statx or _statx(_CURRENT_FOLDER, os.fsencode(path), _NO_FOLLOW, _BIRTH_TIME, buffer):
+    try:
+        valid, seconds, nanoseconds = _STATX.unpack(statx(path, _NO_FOLLOW))
+    except OSError:
         return None
-    valid, seconds, nanoseconds = _STATX.unpack(buffer.raw)
     return int(seconds * 10**9 + nanoseconds) if valid & _BIRTH_TIME else None
 
 

@@ -37,13 +37,13 @@ def allocate(handle: int, mode: int, offset: int, length: int) -> None:
     require_success(_libc.fallocate(handle, mode, ctypes.c_long(offset), ctypes.c_long(length)))
 
 
-def statx(path: str) -> bytes:
+def statx(path: str, flags: int = 0) -> bytes:
     """Return a file's `struct statx`, which has the time of its creation."""
     if not hasattr(_libc, "statx"):
         raise OSError(errno.ENOSYS, "")
     status = ctypes.create_string_buffer(_STATX_BYTES)
     require_success(
-        _libc.statx(_CURRENT_FOLDER, os.fsencode(path), 0, _BASIC_FIELDS_AND_BIRTH, status)
+        _libc.statx(_CURRENT_FOLDER, os.fsencode(path), flags, _BASIC_FIELDS_AND_BIRTH, status)
     )
     return status.raw
 
