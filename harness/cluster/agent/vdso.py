@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 from . import paths
 from .ptrace import tracing
+from .ptrace.debug_files import read_section
 from .ptrace.tracee import Tracee
 
 MACHINE = "x86_64"
@@ -50,11 +51,8 @@ _READINGS_OFFSET = 64
 _FILE_NAME_OFFSET = 128
 _SCRATCH_BYTES = 16384
 
-# ELF: a section header, a symbol, the type of the dynamic symbol table, and the header's byte that
-# tells 32 bits from 64.
-_SECTION = struct.Struct("<IIQQQQIIQQ")
+# ELF: a symbol, and the header's byte that tells 32 bits from 64.
 _SYMBOL = struct.Struct("<IBBHQQ")
-_DYNSYM = 11
 _CLASS = 4
 _64_BITS = 2
 
@@ -181,18 +179,8 @@ def _find_mapping(pid: int, name: str) -> tuple[int, int]:
 
 def _functions(image: bytes) -> dict[str, int]:
     """Return the address of each dynamic symbol of a 64-bit ELF library, by its name."""
-    # The ELF header has the offset of the section table at byte 40, and its length at 60.
-    (table,) = struct.unpack_from("<Q", image, 40)
-    (count,) = struct.unpack_from("<H", image, 60)
-    sections = [_SECTION.unpack_from(image, table + n * _SECTION.size) for n in range(count)]
-    addresses = {}
-    for _, kind, _, _, offset, size, link, *_ in sections:
-        if kind != _DYNSYM:
-            continue
-        for position in range(offset, offset + size, _SYMBOL.size):
-            name, _, _, _, value, _ = _SYMBOL.unpack_from(image, position)
-
-            # `name` is an offset into the linked string table; field 4 is where that begins.
-            name_start = sections[link][4] + name
-            addresses[image[name_start : image.index(0, name_start)].decode()] = value
-    return addresses
+    names = read_section(image, b".dynstr")
+    return {
+        names[name_at : names.index(0, name_at)].decode(): address
+        for name_at, _, _, _, address, _ in _SYMBOL.iter_unpack(read_section(image, b".dynsym"))
+    }

@@ -37,12 +37,16 @@ def debug_file(pid: int, path: str, folder: str) -> str | None:
 
 
 def _section(path: str, name: bytes) -> bytes:
-    """Return the content of a section of an ELF file; empty if there is no such section."""
     with Path(path).open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
-        table_at, count, names = _HEADER.unpack_from(content)
-        sections = [*_SECTION.iter_unpack(content[table_at : table_at + count * _SECTION.size])]
-        for name_at, offset, size in sections:
-            first = sections[names][1] + name_at
-            if content[first : first + len(name) + 1] == name + b"\0":
-                return content[offset : offset + size]
+        return read_section(content, name)
+
+
+def read_section(content: bytes | mmap.mmap, name: bytes) -> bytes:
+    """Return a section of a 64-bit ELF file; empty if there is no such section."""
+    table_at, count, names = _HEADER.unpack_from(content)
+    sections = [*_SECTION.iter_unpack(content[table_at : table_at + count * _SECTION.size])]
+    for name_at, offset, size in sections:
+        first = sections[names][1] + name_at
+        if content[first : first + len(name) + 1] == name + b"\0":
+            return content[offset : offset + size]
     return b""
