@@ -7,6 +7,8 @@ import socket
 import struct
 from typing import Any
 
+from .packet_faults import read_header
+
 HOLD = "hold"
 """Stands in the proxy's table instead of a packet fault, to ask for a held connection."""
 MAX_PACKETS = 10_000
@@ -27,15 +29,8 @@ class HeldConnection:
 
     def keeps(self, packet: bytes, outlet: socket.socket) -> bool:
         """Keep an IP packet if it belongs to the connection; return whether it does."""
-        # Read the IPv4 header, whose length is given in 4-byte words, or the fixed one of IPv6.
-        if packet[0] >> 4 == 4:
-            protocol = packet[9]
-            destination = packet[16:20]
-            segment = packet[(packet[0] & 0x0F) * 4 :]
-        else:
-            protocol = packet[6]
-            destination = packet[24:40]
-            segment = packet[40:]
+        protocol, destination, header_bytes = read_header(packet)
+        segment = packet[header_bytes:]
         if protocol != socket.IPPROTO_TCP or len(segment) < _TCP_HEADER_BYTES:
             return False
 

@@ -122,14 +122,21 @@ def pareto_spread(draw: float) -> float:
     return (math.pow(draw, -1 / PARETO_SHAPE) - 1.5) / 0.87  # the mean and deviation for shape 3
 
 
+def read_header(packet: bytes) -> tuple[int, bytes, int]:
+    """Return an IP packet's protocol, its packed destination, and the length of its header."""
+    # The first byte has the IP version and, for IPv4, the length of the header in words of four
+    # bytes. The header of IPv6 always has 40 bytes.
+    if packet[0] >> 4 == 4:
+        return packet[9], packet[16:20], (packet[0] & 0x0F) * 4
+    return packet[6], packet[24:40], 40
+
+
 def flip_bit(packet: bytes, rng: random.Random) -> bytes:
     """Flip one bit in the payload of an IP packet, so that the payload's checksum is wrong.
 
     A packet without payload is returned unchanged.
     """
-    # The first byte has the IP version and, for IPv4, the length of the header in words of four
-    # bytes. The header of IPv6 always has 40 bytes.
-    header_bytes = (packet[0] & 0x0F) * 4 if packet[0] >> 4 == 4 else 40
+    _, _, header_bytes = read_header(packet)
     if len(packet) <= header_bytes:
         return packet
     changed = bytearray(packet)

@@ -138,7 +138,7 @@ class Program:
                 packet = os.read(self._device, _PACKET_BYTES)
             except BlockingIOError:
                 return
-            packed_peer = _destination(packet)
+            _, packed_peer, _ = packet_faults.read_header(packet)
             path = self._path_by_peer.get(packed_peer)
             if path is None:
                 continue  # a peer that was just removed
@@ -176,8 +176,9 @@ class Program:
                 self._send(data, outlet)
 
     def _send(self, data: bytes, outlet: socket.socket) -> None:
+        _, packed_peer, _ = packet_faults.read_header(data)
         try:
-            outlet.sendto(data, (_format_address(_destination(data)), 0))
+            outlet.sendto(data, (_format_address(packed_peer), 0))
         except OSError:
             self._unsent += 1
 
@@ -207,15 +208,9 @@ class Program:
         paths.write_whole(COUNTS, json.dumps(report))
 
 
-def _destination(packet: bytes) -> bytes:
-    """Return the packed destination address of an IPv4 or IPv6 packet."""
-    return packet[16:20] if packet[0] >> 4 == 4 else packet[24:40]
-
-
 def _is_of_system(packet: bytes) -> bool:
     """Return whether a packet is neither a probe, nor ICMP such as the answer to one."""
-    is_ipv4 = packet[0] >> 4 == 4
-    protocol, header_bytes = (packet[9], (packet[0] & 0x0F) * 4) if is_ipv4 else (packet[6], 40)
+    protocol, _, header_bytes = packet_faults.read_header(packet)
     port = int.from_bytes(packet[header_bytes + 2 : header_bytes + 4], "big")
     is_icmp = protocol in (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
     return not is_icmp and port != probe.DISCARD_PORT
