@@ -185,6 +185,23 @@ class _PeerFacet[T](HostFacet[T]):
         super().__init__(host, node_addresses.main)
         self._node_addresses = node_addresses
 
+    def _by_address(self, node: str, peers: Iterable[str]) -> dict[str, str]:
+        """Map each address by which a node reaches one of these peers to that peer."""
+        return {
+            address: peer
+            for peer in peers
+            for address in (self._addresses[peer], *self._node_addresses.reachable(node, peer))
+        }
+
+
+def _invert(peers_by_node: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:
+    """Return for each peer the nodes that list it."""
+    nodes_by_peer: dict[str, list[str]] = {}
+    for node, peers in peers_by_node.items():
+        for peer in peers:
+            nodes_by_peer.setdefault(peer, []).append(node)
+    return nodes_by_peer
+
 
 class _Cuts(_PeerFacet[frozenset[str]]):
     """Which nodes drop whose packets."""
@@ -250,19 +267,14 @@ class _Cuts(_PeerFacet[frozenset[str]]):
 
     def _probe(self, grudge: Grudge) -> None:
         """Let each peer send a probe to the nodes that drop its packets, if it can."""
-        targets_by_peer: dict[str, list[Value]] = {}
-        for victim, peers in grudge.items():
-            for peer in peers:
-                addresses = (self._addresses[victim], *self._node_addresses.reachable(peer, victim))
-                targets_by_peer.setdefault(peer, []).extend(addresses)
+        victims_by_peer = _invert(grudge)
 
         def send_probes(peer: str) -> None:
+            targets: list[Value] = [*self._by_address(peer, victims_by_peer[peer])]
             with contextlib.suppress(RemoteError):
-                ask(
-                    self._host(peer), "probe", {"addresses": targets_by_peer[peer]}, timeout_s=ASK_S
-                )
+                ask(self._host(peer), "probe", {"addresses": targets}, timeout_s=ASK_S)
 
-        on_nodes(targets_by_peer, send_probes)
+        on_nodes(victims_by_peer, send_probes)
 
 
 class _Rejections(_PeerFacet[Sequence[str]]):
@@ -276,11 +288,8 @@ class _Rejections(_PeerFacet[Sequence[str]]):
 
     def reject(self, layer: str, grudge: Grudge) -> Value:
         """Reject what a partition drops; return by sender to whom a connection was refused."""
-        receivers: dict[str, list[str]] = {}
-        for victim in sorted(grudge):
-            for sender in sorted(grudge[victim] - {victim}):
-                receivers.setdefault(sender, []).append(victim)
-        return self.apply_layer(layer, receivers)
+        peers_by_victim = {victim: sorted(grudge[victim] - {victim}) for victim in sorted(grudge)}
+        return self.apply_layer(layer, _invert(peers_by_victim))
 
     def _apply(self, node: str, layer: str) -> Value:
         peers = self._layers.on(node)[layer]
@@ -339,14 +348,6 @@ class _ProxyFacet[T](_PeerFacet[T]):
 
     kind = "packets"
     is_up: Callable[[str], bool]
-
-    def _by_address(self, node: str, peers: Iterable[str]) -> dict[str, str]:
-        """Map each address by which a node reaches one of these peers to that peer."""
-        return {
-            address: peer
-            for peer in peers
-            for address in (self._addresses[peer], *self._node_addresses.reachable(node, peer))
-        }
 
     def _heal(self, node: str, layer: str) -> None:
         if self.is_up(node):
@@ -407,11 +408,7 @@ class _Packets(_ProxyFacet[Mapping[str, PacketFault]]):
             sender: {peer: fault for peer, fault in peers.items() if peer != sender}
             for sender, peers in faults.items()
         }
-        senders_by_receiver: dict[str, list[str]] = {}
-        for sender, peers in faults_by_sender.items():
-            for peer in peers:
-                senders_by_receiver.setdefault(peer, []).append(sender)
-        self._node_addresses.learn(senders_by_receiver, is_whole=False)
+        self._node_addresses.learn(_invert(faults_by_sender), is_whole=False)
         return self.apply_layer(
             layer, {sender: peers for sender, peers in faults_by_sender.items() if peers}
         )
