@@ -1,6 +1,5 @@
 """Runs this machine's own programs: short tools, and long ones that a stopped run has to end."""
 
-import contextlib
 import os
 import selectors
 import shutil
@@ -114,25 +113,27 @@ def run_program(
         )
     interrupted = threading.Event()
     _interrupts.append(interrupted)
+    deadline_s = time.monotonic() + limit_s
+    advice = None if log is None else f"its output is in {log}"
+
+    def check_stop() -> None:
+        if interrupted.is_set():
+            raise InterruptedRunError(f"{name} was interrupted")
+        if time.monotonic() > deadline_s:
+            raise SetupError(f"{name} did not end within {limit_s:g} s", advice=advice)
+
     with process:
         try:
-            out, err = _read_output(process, limit_s, log, on_line, interrupted)
+            out, err = _read_output(process, log, on_line, check_stop)
         except BaseException:
             _end(process, own_group=own_group)
             raise
         finally:
             _interrupts.remove(interrupted)
-        if out is None:  # it was interrupted, or ran out of time
-            _end(process, own_group=own_group)
-            if interrupted.is_set():
-                raise InterruptedRunError(f"{name} was interrupted")
-            message = f"{name} did not end within {limit_s:g} s"
-        elif process.returncode == 0:
-            return "\n".join(out)
-        else:
-            cause = cause or output_tail
-            message = f"{name} failed: {cause(err) or cause(out) or 'no output'}"
-    raise SetupError(message, advice=None if log is None else f"its output is in {log}")
+    if process.returncode != 0:
+        cause = cause or output_tail
+        raise SetupError(f"{name} failed: {cause(err) or cause(out) or 'no output'}", advice=advice)
+    return "\n".join(out)
 
 
 def interrupt_programs() -> None:
@@ -149,17 +150,14 @@ def output_tail(lines: Sequence[str]) -> str:
 
 def _read_output(
     process: subprocess.Popen[bytes],
-    limit_s: float,
     log: Path | None,
     on_line: Callable[[str], None],
-    interrupted: threading.Event,
-) -> tuple[list[str] | None, list[str]]:
+    check_stop: Callable[[], None],
+) -> tuple[list[str], list[str]]:
     """Read until the program ends, and return the lines of its stdout and of its stderr.
 
-    After an interruption or a timeout, None takes the place of the lines of stdout. The caller must
-    then end the program.
+    check_stop: raises after an interruption or a timeout. The caller must then end the program.
     """
-    deadline_s = time.monotonic() + limit_s
     buffers = {process.stdout: bytearray(), process.stderr: bytearray()}
     lines: dict[object, list[str]] = {stream: [] for stream in buffers}
     path = Path(os.devnull) if log is None else log
@@ -168,8 +166,7 @@ def _read_output(
             assert stream is not None
             selector.register(stream, selectors.EVENT_READ)
         while selector.get_map():
-            if interrupted.is_set() or time.monotonic() > deadline_s:
-                return None, lines[process.stderr]
+            check_stop()
             for key, _ in selector.select(_POLL_S):
                 data = os.read(key.fd, 1 << 16)
                 file.write(data)
@@ -182,25 +179,15 @@ def _read_output(
             if process.poll() is not None and not selector.select(0):
                 break  # a child that outlives it may keep its outputs open forever
 
-    if not _wait_for_exit(process, deadline_s, interrupted):
-        return None, lines[process.stderr]
-
+    while process.returncode is None:  # it may run on after closing its outputs
+        try:
+            process.wait(_POLL_S)
+        except subprocess.TimeoutExpired:
+            check_stop()
     unfinished_lines = [bytes(buffer).decode(errors="replace") for buffer in buffers.values()]
     for stream, text in zip(buffers, unfinished_lines, strict=True):
         lines[stream] += [text] if text.strip() else []
     return lines[process.stdout], lines[process.stderr]
-
-
-def _wait_for_exit(
-    process: subprocess.Popen[bytes], deadline_s: float, interrupted: threading.Event
-) -> bool:
-    """Wait for a program, which may run on after closing its outputs; return whether it ended."""
-    while True:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(_POLL_S)
-            return True
-        if interrupted.is_set() or time.monotonic() > deadline_s:
-            return False
 
 
 def _split(buffer: bytearray, data: bytes) -> list[str]:
