@@ -75,6 +75,13 @@ def identify_network() -> int:
         return 0
 
 
+def is_in_user_namespace() -> bool:
+    """Return whether this process is in a user namespace other than the machine's first."""
+    id_map = Path("/proc/self/uid_map")
+    all_ids = ["0", "0", "4294967295"]
+    return id_map.exists() and id_map.read_text(encoding="ascii").split() != all_ids
+
+
 def describe_inherited_state() -> list[str]:
     """Return what a child inherits from this thread: users, limits, namespaces and the like.
 

@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-_ALL_IDS = ["0", "0", "4294967295"]
+from splitbrain.util.linux import is_in_user_namespace
 
 
 def make_private_folder(folder: Path, *, exist_ok: bool = True) -> None:
@@ -27,11 +27,6 @@ def hand_over(folder: Path) -> None:
     """Under sudo, give a private folder to the user who has called it, so that they can read it."""
     with suppress(KeyError, ValueError, OSError):
         user = int(os.environ["SUDO_UID"])
-        if os.geteuid() == 0 and not _is_in_user_namespace():
+        # In a user namespace root is the user, and any other id would lock them out.
+        if os.geteuid() == 0 and not is_in_user_namespace():
             os.lchown(folder, user, -1)
-
-
-def _is_in_user_namespace() -> bool:
-    """There root is the user, and any other id would lock them out."""
-    id_map = Path("/proc/self/uid_map")
-    return id_map.exists() and id_map.read_text(encoding="ascii").split() != _ALL_IDS

@@ -141,7 +141,7 @@ def test_private_folders_belong_to_the_caller_of_sudo(tmp_path, monkeypatch, is_
     monkeypatch.setenv("SUDO_UID", "1234")
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(os, "lchown", lambda path, user, _: owners.update({path: user}))
-    monkeypatch.setattr(private_folder, "_is_in_user_namespace", lambda: is_in_namespace)
+    monkeypatch.setattr(private_folder, "is_in_user_namespace", lambda: is_in_namespace)
     made = [tmp_path / "store", tmp_path / "store/run"]
     private_folder.make_private_folder(made[-1])
     assert [path.stat().st_mode & 0o777 for path in made] == [0o700, 0o700]
