@@ -29,6 +29,7 @@ from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import Value
 from splitbrain.formats.event import Event, EventType
 from splitbrain.formats.field_names import ReaderState
+from splitbrain.formats.lines import find_line_parts
 from splitbrain.formats.polls import POLL
 from splitbrain.formats.transactions import MICRO_OPERATIONS, TRANSACTION
 from splitbrain.util.digits import PART_BYTES, Letters, digits_in, numbers_at, runs_of
@@ -83,13 +84,9 @@ def extract_integers(text: bytes, between: bytes) -> TextIntegers | None:
     items = []
     starts = []
     lines = []
-    begin = 0
     item_count = 0
-    while begin < len(text):
-        # Take about `PART_BYTES` at a time, up to the end of a line.
-        line_break = text.find(b"\n", begin + PART_BYTES)
-        end = len(text) if line_break == -1 else line_break + 1
-        part = _split_part(letters[begin:end], between)
+    for place in find_line_parts(text, PART_BYTES):
+        part = _split_part(letters[place], between)
         if part is None:
             return None
 
@@ -98,7 +95,6 @@ def extract_integers(text: bytes, between: bytes) -> TextIntegers | None:
         starts.append(part_starts + item_count)
         rests = io.BytesIO(part_rest)  # it finds line breaks much faster than `split`
         lines.append(np.fromiter(map(number_by_rest.__getitem__, rests), np.int64))
-        begin = end
         item_count += len(part_items)
 
     starts.append(np.array([item_count]))

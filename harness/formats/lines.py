@@ -45,10 +45,11 @@ def lines(path: Path) -> Iterator[tuple[int, str]]:
         raise UsageError(f"{path} cannot be read: {error.strerror}") from error
 
 
-def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
+def blocks(path: Path, header: str | None = None) -> Iterator[tuple[int, bytes]]:
     """Yield the file in blocks of whole lines, each with the number of its first line.
 
-    Nothing is decoded. A byte-order mark at the start is removed.
+    Nothing is decoded. A byte-order mark at the start is removed, and so is a first line that
+    begins with `header`.
     Raises: UsageError and MalformedHistoryError as `lines`, except for invalid UTF-8.
     """
     number = 1
@@ -58,6 +59,8 @@ def blocks(path: Path) -> Iterator[tuple[int, bytes]]:
                 _require_short_lines(block, path, number)
                 if number == 1:
                     block = block.removeprefix(codecs.BOM_UTF8)
+                    if header is not None and block.startswith(header.encode()):
+                        number, block = 2, block.partition(b"\n")[2]
                 yield number, block
                 number += int(np.count_nonzero(np.frombuffer(block, np.uint8) == ord("\n")))
     except OSError as error:
@@ -74,6 +77,16 @@ def _next_block(file: IO[bytes]) -> bytes:
     rest = file.readline(LINE_LIMIT_BYTES + 1)
     file.seek(begin)
     return file.read(_BLOCK_BYTES + len(rest))
+
+
+def find_line_parts(text: bytes, part_bytes: int) -> Iterator[slice]:
+    """Yield the places of consecutive parts of a text: whole lines of about this size in all."""
+    begin = 0
+    while begin < len(text):
+        line_break = text.find(b"\n", begin + part_bytes)
+        end = len(text) if line_break < 0 else line_break + 1
+        yield slice(begin, end)
+        begin = end
 
 
 def _require_short_lines(block: bytes, path: Path, first_line: int) -> None:

@@ -54,20 +54,20 @@ class Paired:
     """The operations of a history, and the changes made to its events."""
 
     history: History
-    nemesis_event_count: int
+    nemesis_event_count: int = 0
     """Events of the nemesis that were ignored."""
-    renumbered_count: int
+    renumbered_count: int = 0
     """How often a process continued after an operation of unknown outcome, and got a new number."""
-    aliases: tuple[str, ...]
+    aliases: tuple[str, ...] = ()
     """The alternative operation names in the file that were replaced by standard ones."""
-    failed_cas_count: int
+    failed_cas_count: int = 0
     """The number of compare-and-sets that failed without an error; see
     `Pairing.observe_failed_cas`."""
-    unfinished_count: int
+    unfinished_count: int = 0
     """The number of invocations without a completion."""
-    changed_value_count: int
+    changed_value_count: int = 0
     """Operations that completed with another value than they were invoked with."""
-    extracted_key_count: int
+    extracted_key_count: int = 0
     """The number of distinct keys that were split off pairs [key value]."""
     is_timed: bool = True
     """Whether the order of the events is real-time order."""

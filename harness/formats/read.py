@@ -68,7 +68,7 @@ def read_history(
     Raises: UsageError if the file cannot be read or its format is unknown, MalformedHistoryError
     naming file and line if it breaks a rule.
     """
-    imported = _read_files([path], failed_cas, is_certain=True, for_own_code=for_own_code)
+    imported = read_logs_of_clients([path], failed_cas=failed_cas, for_own_code=for_own_code)
     assert imported is not None
     return imported
 
@@ -87,13 +87,6 @@ def read_logs_of_clients(
     event has no time: each file is a separate history.
     Raises: as `read_history`; with is_certain also for events without a time.
     """
-    return _read_files(paths, failed_cas, is_certain=is_certain, for_own_code=for_own_code)
-
-
-def _read_files(
-    paths: Sequence[Path], failed_cas: str | None, *, is_certain: bool, for_own_code: bool
-) -> Imported | None:
-    """Read files as one history, and attach a way to get the values of their ignored fields."""
     if failed_cas not in (None, _OBSERVED, _DROPPED):
         raise UsageError(f"a failed compare-and-set is observed or dropped, not {failed_cas!r}")
 
@@ -105,6 +98,7 @@ def _read_files(
         if imported is None or not reader_state.ignored_names:
             return imported
 
+        # Attach a way to get the values of the ignored fields.
         names = sorted(reader_state.ignored_names)
         read_values = partial(_read_ignored_values, files, failed_cas, names)
         if piped:  # standard input cannot be read again later
@@ -302,9 +296,7 @@ def _try_fast_reader(
         table = read_with(file_format.fast_reader, path, reader_state)
     except MalformedHistoryError:
         return None
-    return (
-        None if table is None else pair_quickly(table, path, observe_failed_cas=observe_failed_cas)
-    )
+    return None if table is None else pair_quickly(table, observe_failed_cas=observe_failed_cas)
 
 
 def _describe_assumptions(

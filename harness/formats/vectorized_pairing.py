@@ -20,7 +20,6 @@ that case here and raise the error.
 
 from dataclasses import dataclass, replace
 from operator import is_not
-from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
@@ -75,7 +74,7 @@ _AT_ONCE = 1 << 13
 """Transactions compared at a time, so that temporary arrays fit into the processor's cache."""
 
 
-def pair_quickly(table: EventTable, path: Path, *, observe_failed_cas: bool) -> Paired | None:
+def pair_quickly(table: EventTable, *, observe_failed_cas: bool) -> Paired | None:
     """Return the result of `Pairing`; None if it would refuse the events, or if there are none.
 
     observe_failed_cas: whether a compare-and-set that failed without an error counts as having
@@ -84,7 +83,7 @@ def pair_quickly(table: EventTable, path: Path, *, observe_failed_cas: bool) -> 
     if not len(table):
         return None
     try:
-        paired = _Quick(table, path, observe_failed_cas).run()
+        paired = _Quick(table, observe_failed_cas).run()
     except _IrregularError, OverflowError, MalformedHistoryError:
         return None
     if len(paired.history) > _TRIM_MEMORY_ABOVE:
@@ -117,12 +116,12 @@ class _Quick:
     is set. `_f_codes` has each operation's index in `_f_names`.
     """
 
-    def __init__(self, table: EventTable, path: Path, observe_failed_cas: bool) -> None:
+    def __init__(self, table: EventTable, observe_failed_cas: bool) -> None:
         self._nemesis_event_count = table.nemesis_event_count
         self._events = table.pop_all()
-        self._path = path
         self._observe_failed_cas = observe_failed_cas
         self._f_names = [str(from_canonical(text)) for text in self._events.f.dictionary]
+        self._standard_names = [ALIASES.get(name, name) for name in self._f_names]
         self._invocation, self._completion = self._match_events()
         self._finished = self._completion != _NO_EVENT
         self._f_codes = self._events.f.items.take(self._invocation)
@@ -151,7 +150,7 @@ class _Quick:
             start_ns=events.time_ns.items[self._invocation],
             end_ns=_take_optional(events.time_ns, self._completion),
             node=self._build_nodes(),
-            error=self._build_errors(),
+            error=self._take_at_completion(events.error),
         )
 
         used_codes = np.flatnonzero(np.bincount(self._f_codes))
@@ -196,7 +195,7 @@ class _Quick:
 
     def _is_function(self, *names: str) -> Booleans:
         """Return a mask of the operations whose `f` is one of these names or an alias."""
-        is_wanted_code = np.array([ALIASES.get(name, name) in names for name in self._f_names])
+        is_wanted_code = np.array([name in names for name in self._standard_names])
         mask = np.zeros(len(self._f_codes), np.bool_)
         for code in np.flatnonzero(is_wanted_code).tolist():
             mask |= self._f_codes == code
@@ -384,7 +383,6 @@ class _Quick:
         ):
             return values
 
-        standard_names = [ALIASES.get(name, name) for name in self._f_names]
         operations = zip(
             self._f_codes.tolist(),
             iterate(values.argument),
@@ -394,7 +392,7 @@ class _Quick:
         )
         split_rows = []
         for f_code, argument, result, is_ok in operations:
-            split = split_key(standard_names[f_code], argument, result, is_ok=is_ok)
+            split = split_key(self._standard_names[f_code], argument, result, is_ok=is_ok)
             if split is None:
                 raise _IrregularError
             split_rows.append(split)
@@ -403,9 +401,8 @@ class _Quick:
 
     def _build_functions(self) -> CodedColumn:
         """Return the column `f`, with the standard name in place of each alias."""
-        standard_names = [ALIASES.get(name, name) for name in self._f_names]
-        distinct_names = list(dict.fromkeys(standard_names))
-        new_codes = np.array([distinct_names.index(name) for name in standard_names], np.int32)
+        distinct_names = list(dict.fromkeys(self._standard_names))
+        new_codes = np.array([*map(distinct_names.index, self._standard_names)], np.int32)
         return CodedColumn(new_codes.take(self._f_codes), tuple(map(canonical, distinct_names)))
 
     def _build_sessions(self, process: Integers) -> Integers:
@@ -415,14 +412,13 @@ class _Quick:
     def _build_nodes(self) -> CodedColumn:
         """Return the node of each operation's completion, or else that of its invocation."""
         column = self._events.node
-        if not column.dictionary:
-            return build_blank_coded_column(len(self._invocation))
-        at_completion = np.where(self._finished, column.items[self._completion], _NULL_CODE)
-        codes = np.where(at_completion >= 0, at_completion, column.items[self._invocation])
-        return _require_node_names(CodedColumn(codes.astype(np.int32), column.dictionary))
+        if '""' in column.dictionary:
+            raise _IrregularError  # an empty name means None
+        nodes = self._take_at_completion(column)
+        np.copyto(nodes.items, column.items[self._invocation], where=nodes.items == _NULL_CODE)
+        return nodes
 
-    def _build_errors(self) -> CodedColumn:
-        column = self._events.error
+    def _take_at_completion(self, column: CodedColumn) -> CodedColumn:
         if not column.dictionary:
             return build_blank_coded_column(len(self._invocation))
         codes = np.where(self._finished, column.items[self._completion], _NULL_CODE)
@@ -462,13 +458,6 @@ def _find_next_events(process: Integers) -> Integers:
     is_last_of_process = np.append(sorted_process[1:] != sorted_process[:-1], True)
     following[order[is_last_of_process]] = _NO_EVENT
     return following
-
-
-def _require_node_names(column: CodedColumn) -> CodedColumn:
-    """Return a column of nodes; empty names, which mean None, are left to `Pairing`."""
-    if '""' not in column.dictionary:
-        return column
-    raise _IrregularError
 
 
 def _have_matching_keys(key: Column, completion: Integers, invocation: Integers) -> bool:

@@ -12,6 +12,7 @@ from scaling import scaled
 from splitbrain.core.errors import UsageError
 from splitbrain.formats import lines as line_blocks
 from splitbrain.formats import vectorized_pairing
+from splitbrain.formats.field_names import ReaderState
 from splitbrain.formats.pairing import Pairing
 from splitbrain.formats.polls import PollColumn
 from splitbrain.formats.read import read_history
@@ -78,12 +79,12 @@ def outcome_of(read):
 
 
 def agree(path, table, events, observed):
-    exact = outcome_of(lambda: Pairing(path, observed).run(events(path)))
+    exact = outcome_of(lambda: Pairing(path, observed).run(events(path, ReaderState())))
     try:
-        found = table(path)
+        found = table(path, ReaderState())
     except UsageError:
         found = None
-    quick = None if found is None else pair_quickly(found, path, observe_failed_cas=observed)
+    quick = None if found is None else pair_quickly(found, observe_failed_cas=observed)
     if quick is not None:
         assert outcome_of(lambda: quick) == exact
     return quick is not None, exact
@@ -213,14 +214,14 @@ def test_balances_and_transfers_take_the_quick_route(tmp_path, monkeypatch):
     path = tmp_path / "bank.jsonl"
     path.write_text("\n".join(map(json.dumps, events)))
     monkeypatch.setattr("splitbrain.formats.readers.json_lines.decode_line", None)
-    assert len(json_table(path)) == 3
+    assert len(json_table(path, ReaderState())) == 3
 
 
 def test_jepsens_logs_take_the_quick_route_too(tmp_path):
     path = tmp_path / "h.log"
     row = "INFO  jepsen.util - 0\t:{}\t:cas\t[1 2]\n"
     path.write_text(row.format("invoke") + row.format("fail"))
-    exact = Pairing(path, observe_failed_cas=True).run(jepsen_log_events(path))
+    exact = Pairing(path, observe_failed_cas=True).run(jepsen_log_events(path, ReaderState()))
     imported = read_history(path)
     assert list(imported.history) == list(exact.history)
     assert not imported.history[0].applied
@@ -309,7 +310,7 @@ def test_no_object_is_made_of_polls(tmp_path):
         '{"process":0,"type":"invoke","f":"poll","value":3}\n'
         '{"process":0,"type":"ok","f":"poll","value":[[3,10],[4,11]]}\n'
     )
-    assert isinstance(json_table(path).pop_all().value, PollColumn)
+    assert isinstance(json_table(path, ReaderState()).pop_all().value, PollColumn)
     assert read_history(path).history[0].result == [[3, 10], [4, 11]]
 
 

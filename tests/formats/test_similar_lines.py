@@ -12,6 +12,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.formats import similar_lines
 from splitbrain.formats.edn_value import read_edn
 from splitbrain.formats.event_table import EVENT_TYPE_CODES, EventTable
+from splitbrain.formats.field_names import ReaderState
 from splitbrain.formats.readers import edn, json_lines
 from splitbrain.formats.readers.edn import edn_events
 from splitbrain.formats.readers.edn_table import edn_table
@@ -79,7 +80,7 @@ def rows(table: EventTable):
 
 
 def exact_rows(read, path):
-    found = [event for event in read(path) if event is not None]
+    found = [event for event in read(path, ReaderState()) if event is not None]
     return [repr((EVENT_TYPE_CODES[e.type], *(getattr(e, name) for name in FIELDS))) for e in found]
 
 
@@ -105,7 +106,7 @@ def test_lines_are_read_as_one_by_one(tmp_path_factory, suffix, told, spaced, da
     path.write_bytes(text)
     exact, quick = (edn_events, edn_table) if suffix == "edn" else (json_events, json_table)
     try:
-        table = quick(path)
+        table = quick(path, ReaderState())
     except UsageError:
         return
     if table is not None:
@@ -117,7 +118,7 @@ def test_times_since_1970_are_read_as_columns(tmp_path, monkeypatch):
     monkeypatch.setattr(json_lines, "_add_ordinary", None)
     path = tmp_path / "h.jsonl"
     path.write_text('{"process":0,"type":"invoke","f":"read","time":1798222072000000123}\n')
-    assert rows(json_table(path)) == exact_rows(json_events, path)
+    assert rows(json_table(path, ReaderState())) == exact_rows(json_events, path)
 
 
 def test_no_object_is_made_of_transactions(tmp_path):
@@ -129,8 +130,8 @@ def test_no_object_is_made_of_transactions(tmp_path):
     ]
     path = tmp_path / "h.jsonl"
     path.write_text("\n".join(lines))
-    assert isinstance(json_table(path).pop_all().value, TransactionColumn)
-    assert rows(json_table(path)) == exact_rows(json_events, path)
+    assert isinstance(json_table(path, ReaderState()).pop_all().value, TransactionColumn)
+    assert rows(json_table(path, ReaderState())) == exact_rows(json_events, path)
 
 
 OPERATION = (
@@ -169,7 +170,7 @@ def test_what_jepsen_writes_is_not_read_map_by_map(tmp_path, monkeypatch, line, 
             lines.append(NEMESIS.format(i=i))
     path = tmp_path / "h.edn"
     path.write_text(ends[0] + "\n".join(lines) + ends[1])
-    table = edn_table(path)
+    table = edn_table(path, ReaderState())
     assert len(read_alone) < len(lines) / 4
     assert (len(table), table.nemesis_event_count) == (2000, 20)
     assert rows(table) == exact_rows(edn_events, path)

@@ -11,6 +11,7 @@ from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.literal_history import literal_history
 from splitbrain.formats import known_formats
 from splitbrain.formats.event import EventType
+from splitbrain.formats.field_names import ReaderState
 from splitbrain.formats.read import read_history
 from splitbrain.formats.readers.edn import edn_events
 from splitbrain.formats.readers.edn_table import edn_table
@@ -68,8 +69,8 @@ def test_a_file_reads_like_a_clean_one(tmp_path, monkeypatch, suffix, spell, is_
 @SPELLINGS
 def test_edn_needs_no_slower_reader(tmp_path, spell):
     path = write(tmp_path / "history.edn", "strings.edn", spell)
-    types = [[*EventType].index(event.type) for event in edn_events(path)]
-    assert edn_table(path).pop_all().type.tolist() == types
+    types = [[*EventType].index(event.type) for event in edn_events(path, ReaderState())]
+    assert edn_table(path, ReaderState()).pop_all().type.tolist() == types
 
 
 @SPELLINGS
@@ -94,7 +95,7 @@ def test_info_as_a_type_and_as_a_level_are_told_apart(tmp_path):
     path.write_text(
         "17\tINFO\tmain\tStarting\n18\tINFO\tjepsen.core\t5 nodes\n2\tINFO\tread\tnil\n"
     )
-    assert [event.process for event in jepsen_log_events(path)] == [2]
+    assert [event.process for event in jepsen_log_events(path, ReaderState())] == [2]
 
 
 def test_an_unknown_type_is_quoted_as_it_is_spelt(tmp_path):

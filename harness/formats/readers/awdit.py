@@ -274,15 +274,6 @@ def _build_transactions(operations: _Operations, begin: Integers) -> Paired:
             node=build_blank_coded_column(transaction_count),
             error=build_blank_coded_column(transaction_count),
         ),
-        # These fields record events that a reader ignored or adjusted while pairing invocations
-        # with completions. These formats need no pairing.
-        nemesis_event_count=0,
-        renumbered_count=0,
-        aliases=(),
-        failed_cas_count=0,
-        unfinished_count=0,
-        changed_value_count=0,
-        extracted_key_count=0,
         is_timed=False,
     )
 

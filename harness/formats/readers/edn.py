@@ -4,10 +4,9 @@
     #jepsen.history.Op{:type :invoke, :f :read}       ; a tag names the type of the next value
     #_{:type :ok}                                     ; `#_` discards the next value
 
-A line that holds exactly one map is parsed directly, by `parse_one_map_line`. Other lines go
-through a `Splitter`, which finds maps that span or share lines. The module `edn_value` does the
-parsing. If it fails on a map, the fields are parsed one by one, and only those that matter must be
-valid.
+A line that holds exactly one map is parsed directly, by `_parse_one_map_line`. In other lines
+the `Splitter` finds maps that span or share lines. The module `edn_value` does the parsing. If it
+fails on a map, the fields are parsed one by one, and only those that matter must be valid.
 
 A form is the text of one value. A value is plain if it is an integer, keyword, nil, boolean, string
 without escapes, or a flat vector of these. Regular expressions suffice for plain values, which the
@@ -79,22 +78,6 @@ _BETWEEN_MAPS = re.compile(
 """
 
 
-def edn_maps(path: Path) -> Iterator[tuple[int, dict[str, Value]]]:
-    """Yield each map of a file with the line where it begins; its keys have no colons.
-
-    The file holds maps one after another, or one vector or list of maps.
-    """
-    splitter = Splitter(path)
-    for number, text in lines(path):
-        alone = parse_one_map_line(text) if splitter.is_between_maps else None
-        if alone is not None:
-            yield number, alone
-            continue
-        for line, form in splitter.feed(number, text):
-            yield line, parse_map(form, path, line)
-    splitter.finish()
-
-
 def edn_value(text: str, path: Path, line: int) -> Value:
     """Parse one value."""
     if _PLAIN_VALUE.fullmatch(text):
@@ -104,10 +87,10 @@ def edn_value(text: str, path: Path, line: int) -> Value:
     return _parse_any_value(text, path, line)
 
 
-def parse_one_map_line(text: str) -> dict[str, Value] | None:
+def _parse_one_map_line(text: str) -> dict[str, Value] | None:
     """Parse a line that holds one map and nothing else; return None if it needs the full parser.
 
-    Most lines are like this, and it is several times as fast as a `Splitter`.
+    Most lines are like this, and it is several times as fast as splitting them.
     """
     alone = _ONE_MAP_LINE.fullmatch(text)
     if alone is None:
@@ -121,7 +104,7 @@ def parse_one_map_line(text: str) -> dict[str, Value] | None:
         return None
 
 
-def parse_map(form: str, path: Path, line: int) -> dict[str, Value]:
+def _parse_map(form: str, path: Path, line: int) -> dict[str, Value]:
     """Parse one map. If that fails, parse only the fields of an event."""
     form = _OPERATION_TAG.sub("", form, count=1)
     try:
@@ -230,8 +213,12 @@ class Splitter:
         """Whether the maps are inside a vector or a list."""
         return self._wrapper is not None
 
-    def feed(self, line: int, text: str) -> Iterator[tuple[int, str]]:
-        """Process a line; yield the maps that end on it, each with the line where it began."""
+    def feed(self, line: int, text: str) -> Iterator[tuple[int, dict[str, Value]]]:
+        """Yield the maps that end on a line, each with its first line; keys have no colons."""
+        if self.is_between_maps and (alone := _parse_one_map_line(text)) is not None:
+            yield line, alone
+            return
+
         consumed = 0  # the text before this has been stored in `_parts`, or checked
         position = self._skip_string(text, 0) if self._in_string else 0
         while match := _TOKENS.search(text, position):
@@ -255,7 +242,7 @@ class Splitter:
                 if self._forms_to_discard:
                     self._forms_to_discard -= 1
                 else:
-                    yield self._map_line, form
+                    yield self._map_line, _parse_map(form, self._path, self._map_line)
         if self._depth > 0:
             self._parts.append(text[consumed:] + "\n")
         else:
@@ -335,27 +322,27 @@ _NAMES = ("type", "f", "node", "error")
 """The fields that hold names, mostly as keywords."""
 
 
-def edn_events(path: Path, reader_state: ReaderState | None = None) -> Iterator[Event | None]:
+def edn_events(path: Path, reader_state: ReaderState) -> Iterator[Event | None]:
     """Yield the events of a file, with None in place of each event of the nemesis.
 
+    The file holds maps one after another, or one vector or list of maps.
     reader_state: collects what the reader notices about the file's fields.
     """
-    reader_state = reader_state or ReaderState()
-    for line, fields in edn_maps(path):
-        yield build_edn_event(fields, path, line, reader_state)
+    splitter = Splitter(path)
+    for number, text in lines(path):
+        for line, fields in splitter.feed(number, text):
+            yield build_edn_event(fields, path, line, reader_state)
+    splitter.finish()
 
 
 def parse_one_event_line(text: str, reader_state: ReaderState, path: Path) -> Event | None:
     """Return the event of a line that holds one map and nothing else."""
-    fields = parse_one_map_line(text)
-    if fields is not None:
-        return build_edn_event(fields, path, 0, reader_state)
     splitter = Splitter(path)
-    forms = [form for _, form in splitter.feed(0, text)]
+    maps = [fields for _, fields in splitter.feed(0, text)]
     splitter.finish()
-    if len(forms) != 1 or splitter.is_wrapped:
+    if len(maps) != 1 or splitter.is_wrapped:
         raise MalformedHistoryError("the line is not a map", path=path)
-    return build_edn_event(parse_map(forms[0], path, 0), path, 0, reader_state)
+    return build_edn_event(maps[0], path, 0, reader_state)
 
 
 def build_edn_event(

@@ -32,9 +32,7 @@ from splitbrain.formats.readers.edn import (
     Splitter,
     build_edn_event,
     list_plain_map_keys,
-    parse_map,
     parse_one_event_line,
-    parse_one_map_line,
     parse_plain_value,
 )
 from splitbrain.formats.similar_lines import SimilarLines
@@ -92,29 +90,21 @@ class _Group:
     rows: list[tuple[str, ...]] = field(default_factory=list)
 
 
-def edn_table(path: Path, reader_state: ReaderState | None = None) -> EventTable | None:
+def edn_table(path: Path, reader_state: ReaderState) -> EventTable | None:
     """Return the events of a file; None if only `edn_events` can read it.
 
     Raises: MalformedHistoryError, though not always for the first invalid line.
     """
-    reader = _Reader(path, reader_state or ReaderState())
+    reader = _Reader(path, reader_state)
     try:
-        for number, block in _read_blocks(path):
-            if not reader.read_similar(block):
-                reader.read(number, block.decode())
+        for first_line, block in blocks(path, header=COMMENT):
+            for number, part in _split_off_brackets(first_line, block):
+                if not reader.read_similar(part):
+                    reader.read(number, part.decode())
         reader.finish()
     except IrregularError, ValueError, KeyError, OverflowError:
         return None
     return reader.table
-
-
-def _read_blocks(path: Path) -> Iterator[tuple[int, bytes]]:
-    """Yield blocks of lines without the header, each with the number of its first line."""
-    for first_line, block in blocks(path):
-        if first_line == 1 and block.startswith(COMMENT.encode()):
-            yield from _split_off_brackets(2, block.partition(b"\n")[2])
-        else:
-            yield from _split_off_brackets(first_line, block)
 
 
 def _split_off_brackets(first_line: int, block: bytes) -> Iterator[tuple[int, bytes]]:
@@ -175,23 +165,12 @@ class _Reader:
                 position += 1
                 continue
 
-            for event in self._parse_line(line, text):
+            for map_line, fields in self._splitter.feed(line, text):
+                event = build_edn_event(fields, self._path, map_line, self._reader_state)
                 parsed_events.append((position, event))
                 position += 1
             is_between_maps = self._splitter.is_between_maps
         self._add_block(groups, parsed_events, position)
-
-    def _parse_line(self, line: int, text: str) -> Iterator[Event | None]:
-        """Yield the events that end on a line which has no known shape."""
-        # A line with exactly one map does not need the slower splitter.
-        single_map = parse_one_map_line(text) if self._splitter.is_between_maps else None
-        if single_map is not None:
-            yield build_edn_event(single_map, self._path, line, self._reader_state)
-            return
-
-        for first_line, map_text in self._splitter.feed(line, text):
-            fields = parse_map(map_text, self._path, first_line)
-            yield build_edn_event(fields, self._path, first_line, self._reader_state)
 
     def finish(self) -> None:
         """Check that the file does not end inside a map."""

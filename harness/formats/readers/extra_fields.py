@@ -8,7 +8,7 @@ Lines are decoded into records, whose type is made at run time, with one attribu
 name seen so far. A field is removed by setting its attribute to `UNSET`, which the encoder omits.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ from splitbrain.formats.field_names import (
     ReaderState,
 )
 from splitbrain.formats.line_kinds import ExactLineReader
-from splitbrain.formats.lines import DEPTH_LIMIT, require_shallow
+from splitbrain.formats.lines import DEPTH_LIMIT, find_line_parts, require_shallow
 
 _MOST_NAMES = 200
 """Each decoded line has room for all names, so their number is limited."""
@@ -59,8 +59,8 @@ class ExtraFields:
     def remove(self, block: bytes) -> bytes | None:
         """Return a block without extra fields; None if it is unchanged, or may be invalid."""
         parts = []
-        for part in _split_into_parts(block):
-            reduced_part = self._remove_from_part(part)
+        for place in find_line_parts(block, _PART_BYTES):
+            reduced_part = self._remove_from_part(block[place])
             if reduced_part is None:
                 return None
             parts.append(reduced_part)
@@ -148,16 +148,6 @@ class ExtraFields:
             ):
                 self._reported_names.add(name)
                 return
-
-
-def _split_into_parts(block: bytes) -> Iterator[bytes]:
-    """Yield whole lines, about `_PART_BYTES` at a time."""
-    begin = 0
-    while begin < len(block):
-        line_break = block.find(b"\n", begin + _PART_BYTES)
-        end = len(block) if line_break < 0 else line_break + 1
-        yield block[begin:end]
-        begin = end
 
 
 def _has_duplicate_fields(block: bytes, records: Sequence[msgspec.Struct]) -> bool:

@@ -50,7 +50,7 @@ _LIST_SEPARATOR = re.compile(rb"\[\d+( |, ?)\d")
 """Captures the separator between the integers of a vector, as in [1 2] or [1, 2]."""
 
 
-def jepsen_log_events(path: Path, _: ReaderState | None = None) -> Iterator[Event | None]:
+def jepsen_log_events(path: Path, _: ReaderState) -> Iterator[Event | None]:
     """Yield the events of a log, None for each of the nemesis; skip all other lines."""
     for number, block in blocks(path):
         yield from _read_block(block, path, number)

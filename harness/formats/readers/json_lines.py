@@ -48,12 +48,11 @@ _LIST_SEPARATOR = re.compile(rb"\[\d+(, ?)\d")
 """Matches two integers of a list."""
 
 
-def json_events(path: Path, reader_state: ReaderState | None = None) -> Iterator[Event | None]:
+def json_events(path: Path, reader_state: ReaderState) -> Iterator[Event | None]:
     """Yield the events of a file, None for each of the nemesis.
 
     reader_state: records unusual field names.
     """
-    reader_state = reader_state or ReaderState()
     for line, text in lines(path):
         if text.strip() and not (line == 1 and text.startswith(HEADER)):
             yield parse_json_event(text, path, line, reader_state)
@@ -66,7 +65,7 @@ def parse_json_event(text: str, path: Path, line: int, reader_state: ReaderState
     return build_event(fields, path, line, reader_state)
 
 
-def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTable:
+def json_table(path: Path, reader_state: ReaderState) -> EventTable:
     """Return the events of a file as columns, several times as fast as `json_events`.
 
     Each block of lines is read by the fastest of these methods that works:
@@ -81,7 +80,6 @@ def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTabl
     Raises: MalformedHistoryError as `json_events`, though not always for the first invalid line.
     """
     table = EventTable()
-    reader_state = reader_state or ReaderState()
 
     def read_line(text: str, line_state: ReaderState) -> Event | None:
         return parse_json_event(text.rstrip("\r"), path, 0, line_state)
@@ -100,7 +98,7 @@ def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTabl
         return similar_when_reduced.add(table, reduced) or _add_ordinary(table, reduced)
 
     first, second = add_unchanged, add_reduced
-    for number, block in _read_blocks(path):
+    for number, block in blocks(path, header=HEADER):
         if first(block):
             continue
         if second(block):
@@ -115,15 +113,6 @@ def json_table(path: Path, reader_state: ReaderState | None = None) -> EventTabl
             if text.strip()
         )
     return table
-
-
-def _read_blocks(path: Path) -> Iterator[tuple[int, bytes]]:
-    """Yield blocks of lines without the header, each with the number of its first line."""
-    for first_line, block in blocks(path):
-        if first_line == 1 and block.startswith(HEADER.encode()):
-            yield 2, block.partition(b"\n")[2]
-        else:
-            yield first_line, block
 
 
 class _Line(msgspec.Struct, gc=False, forbid_unknown_fields=True):
@@ -305,15 +294,12 @@ _EVENT_FIELD_NAMES = {"process", "f", *PROCESS_NAMES, *F_NAMES}
 _TOKENS = re.compile(r'"(?:[^"\\]|\\.)*"|[{}]', re.DOTALL)
 
 
-def json_array_events(
-    path: Path, reader_state: ReaderState | None = None
-) -> Iterator[Event | None]:
+def json_array_events(path: Path, reader_state: ReaderState) -> Iterator[Event | None]:
     """Yield the events of a file, None for each of the nemesis.
 
     The file is an array, as for Elle's command line, or has objects of several lines each, as
     written by `jq .`. reader_state: as for `json_events`.
     """
-    reader_state = reader_state or ReaderState()
     for line, event in json_objects(path):
         yield parse_json_event(event, path, line, reader_state)
 

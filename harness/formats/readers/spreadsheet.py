@@ -373,7 +373,8 @@ def _split_into_events(
         if has_ended and not is_note[row]:
             events.append((row, _COMPLETION))
     if has_indexes:
-        _sort_by_index(events, invoke_index, complete_index)
+        indexes = dict(zip(events, _pick_cells(events, invoke_index, complete_index), strict=True))
+        events.sort(key=lambda event: indexes[event] or 0)
 
     opening_types = ["info" if note else "invoke" for note in is_note]
     event_sheet = sheet.take([row for row, _ in events])
@@ -394,17 +395,6 @@ def _pick_cells(
     return [
         at_completion[row] if side == _COMPLETION else at_invocation[row] for row, side in events
     ]
-
-
-def _sort_by_index(
-    events: list[_RowEvent], invoke_index: list[int | None], complete_index: list[int | None]
-) -> None:
-    def get_index(event: _RowEvent) -> int:
-        row, side = event
-        index = complete_index[row] if side == _COMPLETION else invoke_index[row]
-        return index or 0
-
-    events.sort(key=get_index)
 
 
 def _find_abandoned_rows(
