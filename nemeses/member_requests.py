@@ -2,7 +2,7 @@
 
 A *wish* is "add", "remove", or "transfer" (make a node the leader). A system may refuse a request,
 or accept it and then lose it with its leader. So each *step* of `MemberChanges` asks for the
-members anew, and requests one change that is still missing. `RepeatedTransfer` is for a transfer
+members anew, and requests one change that is still missing. `repeat_transfer` is for a transfer
 whose end nobody waits for.
 
 On real nodes, a thread sleeps between the steps. The simulator has no threads, and its time is
@@ -10,13 +10,11 @@ On real nodes, a thread sleeps between the steps. The simulator has no threads, 
 """
 
 import logging
-import threading
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from enum import Enum, auto
 
-from splitbrain.core.errors import NotHealedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.nemeses.node_fault import require_facet
 
@@ -31,50 +29,16 @@ ATTEMPT_S = 2.5
 """How long `request_all` sends requests before other membership faults may send theirs."""
 
 
-@dataclass(slots=True)
-class RepeatedTransfer:
-    """Requests a transfer of leadership in the background, until it is accepted or stopped."""
-
-    testbed: Testbed
-    node: str
-    _ending: threading.Event = field(default_factory=threading.Event)
-    _thread: threading.Thread | None = None
-
-    def start(self) -> None:
-        if self.testbed.later is None:
-            self._thread = threading.Thread(
-                target=self._repeat_in_thread, name="transfer", daemon=True
-            )
-            self._thread.start()
-        else:
-            self._repeat_in_virtual_time()
-
-    def stop(self) -> None:
-        """Send no further request. Raises: NotHealedYetError while one is still open."""
-        self._ending.set()
-        if self._thread is not None and self._thread.is_alive():
-            raise NotHealedYetError("a request to transfer leadership is still open")
-
-    def _repeat_in_thread(self) -> None:
-        while not self._request_transfer():
-            if self._ending.wait(STEP_S):
-                return
-
-    def _repeat_in_virtual_time(self) -> None:
-        assert self.testbed.later is not None
-        if self._ending.is_set():
-            return
-        if not self._request_transfer():
-            self.testbed.later(STEP_S, self._repeat_in_virtual_time)
-
-    def _request_transfer(self) -> bool:
-        """Send one request, and return whether the system accepted it."""
-        members = require_facet(self.testbed.members, UNAVAILABLE_REASON)
+def repeat_transfer(testbed: Testbed, node: str) -> Iterator[float]:
+    """Request a transfer of leadership until it is accepted; yield the pauses for `Repetition`."""
+    members = require_facet(testbed.members, UNAVAILABLE_REASON)
+    while True:
         try:
-            return members.change("transfer", self.node) is None
+            if members.change("transfer", node) is None:
+                return
         except Exception as error:  # noqa: BLE001 - the system's own code, called during a fault
-            logger.debug("the transfer of leadership to %s failed: %s", self.node, error)
-            return False
+            logger.debug("the transfer of leadership to %s failed: %s", node, error)
+        yield STEP_S
 
 
 class _StepOutcome(Enum):

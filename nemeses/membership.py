@@ -37,8 +37,9 @@ from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import BackgroundAttempts
-from splitbrain.nemeses.member_requests import UNAVAILABLE_REASON, MemberChanges, RepeatedTransfer
+from splitbrain.nemeses.member_requests import UNAVAILABLE_REASON, MemberChanges, repeat_transfer
 from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, read_detail, require_facet
+from splitbrain.nemeses.repetition import Repetition
 
 ANSWER_S = 0.5
 """How long one call of `inject` waits for its thread, before the scheduler can serve other
@@ -76,7 +77,7 @@ class Membership(NodeFault[MembershipParameters]):
         self._faults_with_request: set[str] = set()
         """The faults that have sent a request."""
         self._attempts = BackgroundAttempts()
-        self._transfers: dict[str, RepeatedTransfer] = {}
+        self._transfers: dict[str, Repetition] = {}
         """The transfers with `"wait": false`, by fault id."""
 
     def draw(self, rng: Keyed, shape: DrawContext) -> Sequence[Fault]:
@@ -137,9 +138,8 @@ class Membership(NodeFault[MembershipParameters]):
 
     def _start_background_transfer(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
         node = get_valid_nodes(testbed, resolved)[0]
-        transfer = RepeatedTransfer(testbed, node)
-        self._transfers[resolved.fault.id] = transfer
-        transfer.start()
+        requests = repeat_transfer(testbed, node)
+        self._transfers[resolved.fault.id] = Repetition(testbed, "transfer", requests)
         return Injection(resolved=resolved, proof={"wish": "transfer", "requested": node})
 
     def _inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
@@ -193,7 +193,9 @@ class Membership(NodeFault[MembershipParameters]):
         """Add the removed nodes again, except those that another fault keeps out."""
         # `injection.layer` is the id of the fault.
         if transfer := self._transfers.get(injection.layer):
-            return transfer.stop()
+            if not transfer.stop(limit_s=0):
+                raise NotHealedYetError("a request to transfer leadership is still open")
+            return None
         if testbed.later is not None:
             return self._heal(testbed, injection)
         self._attempts.drop((injection.layer, "inject"))

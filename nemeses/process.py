@@ -15,10 +15,8 @@ faults use that, since they are drawn before the hosts can be asked.
 """
 
 import contextlib
-import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextvars import copy_context
-from dataclasses import dataclass, field
 from functools import partial
 from typing import Annotated, ClassVar, Literal
 
@@ -38,6 +36,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.attempts import BackgroundAttempts
 from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, read_detail, require_ready
+from splitbrain.nemeses.repetition import Repetition
 
 _STOP_POLL_S = 0.5
 _SILENT_SHARE = 0.5
@@ -235,55 +234,6 @@ class Stop(_DaemonFault):
         return {}
 
 
-@dataclass(slots=True)
-class _RestartLoop:
-    """Restarts daemons until `end`: in a thread, or by timers if time is virtual.
-
-    `testbed.later` sets such a timer, and is None in real time. The daemons are already down when
-    the loop begins, and healing `layer` is what starts them.
-    """
-
-    testbed: Testbed
-    layer: str
-    nodes: tuple[str, ...]
-    daemon: str | None
-    down_s: float
-    up_s: float
-    ending: threading.Event = field(default_factory=threading.Event)
-    thread: threading.Thread | None = None
-
-    def begin(self) -> None:
-        if self.testbed.later is not None:
-            self.testbed.later(self.down_s, self._start_in_virtual_time)
-            return
-        name = f"restart {self.layer}"
-        self.thread = threading.Thread(target=self._take_turns, name=name, daemon=True)
-        self.thread.start()
-
-    def end(self) -> None:
-        self.ending.set()
-        if self.thread is not None:
-            self.thread.join()
-
-    def _take_turns(self) -> None:
-        while not self.ending.wait(self.down_s):
-            with contextlib.suppress(HarnessError):  # the next cycle, or healing, tries again
-                self.testbed.daemons.heal(self.layer)
-                if self.ending.wait(self.up_s):
-                    return
-                self.testbed.daemons.kill(self.layer, self.nodes, self.daemon)
-
-    def _start_in_virtual_time(self) -> None:
-        if self.testbed.later is not None and not self.ending.is_set():
-            self.testbed.daemons.heal(self.layer)
-            self.testbed.later(self.up_s, self._kill_in_virtual_time)
-
-    def _kill_in_virtual_time(self) -> None:
-        if self.testbed.later is not None and not self.ending.is_set():
-            self.testbed.daemons.kill(self.layer, self.nodes, self.daemon)
-            self.testbed.later(self.down_s, self._start_in_virtual_time)
-
-
 class Restart(_DaemonFault):
     """Kills daemons and starts them, repeatedly, for as long as the fault lasts."""
 
@@ -292,7 +242,7 @@ class Restart(_DaemonFault):
     parameters = RestartParameters
 
     def __init__(self) -> None:
-        self._loops: dict[str, _RestartLoop] = {}
+        self._loops: dict[str, Repetition] = {}
 
     def varied(self, fault: Fault, rng: Keyed, context: DrawContext) -> Fault:
         # The last argument of `log_uniform` only labels the draw, to make it independent.
@@ -307,17 +257,25 @@ class Restart(_DaemonFault):
         injection = super().inject(testbed, resolved)
         down_s = read_detail(resolved, "down_s", float)
         up_s = read_detail(resolved, "up_s", float)
-        loop = _RestartLoop(
-            testbed, injection.layer, resolved.nodes, _get_daemon_name(resolved), down_s, up_s
-        )
-        self._loops[injection.layer] = loop
-        loop.begin()
+        daemon = _get_daemon_name(resolved)
+        layer = injection.layer
+
+        def take_turns() -> Iterator[float]:
+            # The daemons are down already, and healing the layer is what starts them.
+            while True:
+                yield down_s
+                with contextlib.suppress(HarnessError):  # the next cycle, or healing, tries again
+                    testbed.daemons.heal(layer)
+                    yield up_s
+                    testbed.daemons.kill(layer, resolved.nodes, daemon)
+
+        self._loops[layer] = Repetition(testbed, f"restart {layer}", take_turns())
         return injection
 
     def heal(self, testbed: Testbed, injection: Injection) -> None:
         loop = self._loops.pop(injection.layer, None)
         if loop is not None:
-            loop.end()
+            loop.stop()
         super().heal(testbed, injection)
 
 
