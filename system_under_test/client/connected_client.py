@@ -86,9 +86,6 @@ class ConnectedClient[C](ABC):
     """
     takes_keys: ClassVar[bool] = True
     """False when no operation has a key, as in a bank whose transfers name both accounts."""
-    _awaits_in_connect: ClassVar[bool] = False
-    """Whether `connect` itself awaits the opening of its connection. If so, the connection must not
-    be awaited again, which could open it a second time."""
     keep_connection: ClassVar[bool] = False
     """Set it to test how a client library connects again. What `connect` has returned is then used
     until the end of the run, through every error, as an application would use it."""
@@ -213,8 +210,7 @@ class ConnectedClient[C](ABC):
         connection = self.__call_connect(timeout_s)
         # Some async libraries return a connection that opens only when it is awaited. That is left
         # to the client if its operation is not async, since it may run a loop of its own.
-        may_be_unopened = inspect.iscoroutinefunction(operation) and not self._awaits_in_connect
-        if isinstance(connection, Coroutine) or may_be_unopened:
+        if isinstance(connection, Coroutine) or inspect.iscoroutinefunction(operation):
             return self._await_if_needed(connection)
         return connection
 

@@ -19,13 +19,13 @@ class Client(EventLoopClient[Connection]):
     can_connect = True
     made: Connection
 
-    async def connected(self):
+    async def connect(self, timeout_s):
         if not self.can_connect:
             raise ConnectionRefusedError
         self.made = Connection()
         return self.made
 
-    async def disconnected(self, connection):
+    async def disconnect(self, connection):
         connection.is_open = False
 
     async def read(self, connection, key, argument):
@@ -76,7 +76,7 @@ class Stubborn(EventLoopClient):
         super().__init__()
         self.connects, self.tasks = connects, []
 
-    async def connected(self):
+    async def connect(self, timeout_s):
         self.tasks.append(asyncio.create_task(self._reader()))
         await asyncio.sleep(0 if self.connects else 60)
         return self
@@ -88,7 +88,7 @@ class Stubborn(EventLoopClient):
             self.tasks.append(asyncio.create_task(asyncio.sleep(60)))
             await asyncio.sleep(60)
 
-    async def disconnected(self, connection):
+    async def disconnect(self, connection):
         pass
 
     async def read(self, connection, key, argument):
@@ -108,7 +108,7 @@ def test_a_connection_that_is_awaitable_is_not_opened_twice():
             raise RuntimeError("Already initialized")
 
     class WithChannel(Client):
-        async def connected(self):
+        async def connect(self, timeout_s):
             return Channel()
 
     client = WithChannel({"n1": "127.0.0.1"})

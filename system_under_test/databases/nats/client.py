@@ -84,11 +84,11 @@ class JetStreamClient(EventLoopClient[JetStreamContext]):
         super().__init__(addresses)
         self._positions = positions
 
-    async def connected(self) -> JetStreamContext:
+    async def connect(self, timeout_s: float) -> JetStreamContext:
         self.server = await connect(self.address)
         return self.server.jetstream(timeout=WAIT_S)
 
-    async def disconnected(self, connection: JetStreamContext) -> None:
+    async def disconnect(self, connection: JetStreamContext) -> None:
         await self.server.close()
 
     def code(self, error: Exception) -> int | None:

@@ -76,7 +76,7 @@ class RabbitClient(EventLoopClient[AbstractChannel]):
         self._locks: dict[str, tuple[AbstractChannel, AbstractIncomingMessage]] = {}
         self._queues: dict[str, AbstractQueue] = {}
 
-    async def connected(self) -> AbstractChannel:
+    async def connect(self, timeout_s: float) -> AbstractChannel:
         """Connect to this client's node, and return the channel that operations get."""
         self._queues = {}
         self._broker = await aio_pika.connect(host=self.address, port=PORT, heartbeat=0)
@@ -85,7 +85,7 @@ class RabbitClient(EventLoopClient[AbstractChannel]):
         self._adapted_arguments = adapt_queue_arguments(self._arguments, str(properties["version"]))
         return await self._broker.channel(on_return_raises=True)
 
-    async def disconnected(self, connection: AbstractChannel) -> None:
+    async def disconnect(self, connection: AbstractChannel) -> None:
         await self._broker.close()
 
     async def queue(self, channel: AbstractChannel, key: Value) -> AbstractQueue:
