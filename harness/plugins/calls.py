@@ -133,11 +133,8 @@ def supervision() -> Supervision:
 @contextmanager
 def supervised(by: Supervision) -> Iterator[None]:
     """Supervise the calls of this thread, and of threads that are given a copy of its context."""
-    token = _SUPERVISION.set(by)
-    try:
+    with _SUPERVISION.set(by):
         yield
-    finally:
-        _SUPERVISION.reset(token)
 
 
 def with_timeout(timeout_s: float | None) -> AbstractContextManager[None]:
@@ -148,11 +145,8 @@ def with_timeout(timeout_s: float | None) -> AbstractContextManager[None]:
 @contextmanager
 def allowing(least_s: float) -> Iterator[None]:
     """Give calls at least this long, since the system has declared that it may need it."""
-    token = _LEAST_S.set(least_s)
-    try:
+    with _LEAST_S.set(least_s):
         yield
-    finally:
-        _LEAST_S.reset(token)
 
 
 def is_users(plugin: object) -> bool:

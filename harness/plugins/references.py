@@ -144,7 +144,13 @@ class _PickleFolder:
         self._cleanup = ExitStack()
         self._path = ""
 
-    def acquire(self) -> Path:
+    @contextmanager
+    def share(self) -> Iterator[Path]:
+        """Yield the folder for pickled objects, which exists at least until the context ends.
+
+        A child process that starts within the context inherits the path, and so also finds objects
+        that are pickled after its start.
+        """
         with self._lock:
             if self._user_count == 0:
                 # Never use an inherited folder: its creator may remove it at any time.
@@ -153,13 +159,13 @@ class _PickleFolder:
                 self._cleanup.callback(_restore_variable, os.environ.get(_FOLDER_VARIABLE))
             self._user_count += 1
             os.environ[_FOLDER_VARIABLE] = self._path
-            return Path(self._path)
-
-    def release(self) -> None:
-        with self._lock:
-            self._user_count -= 1
-            if self._user_count == 0:
-                self._cleanup.close()
+        try:
+            yield Path(self._path)
+        finally:
+            with self._lock:
+                self._user_count -= 1
+                if self._user_count == 0:
+                    self._cleanup.close()
 
 
 def _restore_variable(former_value: str | None) -> None:
@@ -169,21 +175,7 @@ def _restore_variable(former_value: str | None) -> None:
         os.environ[_FOLDER_VARIABLE] = former_value
 
 
-_pickle_folder = _PickleFolder()
-
-
-@contextmanager
-def share_objects() -> Iterator[Path]:
-    """Yield the folder for pickled objects, which exists at least until the context ends.
-
-    A child process that starts within the context inherits the path, and so also finds objects that
-    are pickled after its start.
-    """
-    folder = _pickle_folder.acquire()
-    try:
-        yield folder
-    finally:
-        _pickle_folder.release()
+share_objects = _PickleFolder().share
 
 
 def _try_pickle(thing: object) -> bytes:

@@ -23,11 +23,8 @@ _MISTAKES: ContextVar[list[str] | None] = ContextVar("unawaited", default=None)
 
 def noticing[T](mistakes: list[str], function: Callable[..., T], *arguments: object) -> T:
     """Call a function, and add a line to `mistakes` for each `await` that it or its tasks omit."""
-    token = _MISTAKES.set(mistakes)
-    try:
+    with _MISTAKES.set(mistakes):
         return function(*arguments)
-    finally:
-        _MISTAKES.reset(token)
 
 
 def needs_await(coroutine: CoroutineType[Any, Any, Any]) -> str:
