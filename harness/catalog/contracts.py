@@ -4,9 +4,8 @@ A cluster that lacks a method, has the wrong parameters or has no name is refuse
 instead of failing in the middle of a run.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 
 from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.host import Topology
@@ -17,41 +16,25 @@ from splitbrain.plugins.role_systems import own_system
 from splitbrain.plugins.tracebacks import located_error
 from splitbrain.util.plurals import count_text
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Contract:
-    """The attributes and methods that a kind of plug-in must have. role: such as "cluster"."""
-
-    role: str
-    attributes: Mapping[str, type] = field(default_factory=dict)
-    """The type of each attribute, by name."""
-    methods: Mapping[str, int] = field(default_factory=dict)
-    """The number of arguments of each method, without self."""
+_ATTRIBUTES = {"name": (str, "a string"), "topology": (Topology, "a Topology")}
+"""The type of each attribute of a cluster, and its name in messages."""
+_METHODS = {"entered": 0, "up": 0, "down": 0, "host": 1, "start": 1, "stop": 0, "log_paths": 2}
+"""The number of arguments of each method, without self."""
 
 
-CLUSTER = Contract(
-    role="cluster",
-    attributes={"name": str, "topology": Topology},
-    methods={"entered": 0, "up": 0, "down": 0, "host": 1, "start": 1, "stop": 0, "log_paths": 2},
-)
-
-_KINDS = {str: "a string", Topology: "a Topology"}
-
-
-def require(thing: object, name: str, contract: Contract) -> None:
-    """Check that an object meets the contract of its role. name: as the user gave it.
+def require_cluster(thing: object, name: str) -> None:
+    """Check that an object has the attributes and methods of a cluster. name: as the user gave it.
 
     Raises: ContractError naming everything that is missing, or the first attribute of a wrong type.
     """
-    wanted = (*contract.attributes, *contract.methods)
-    missing = [item for item in wanted if not hasattr(thing, item)]
+    missing = [item for item in (*_ATTRIBUTES, *_METHODS) if not hasattr(thing, item)]
     if missing:
-        raise ContractError(f"{name} is not a {contract.role}: it lacks {', '.join(missing)}")
-    for attribute, kind in contract.attributes.items():
+        raise ContractError(f"{name} is not a cluster: it lacks {', '.join(missing)}")
+    for attribute, (kind, kind_name) in _ATTRIBUTES.items():
         value = getattr(thing, attribute)
         if not isinstance(value, kind) or value == "":
-            raise ContractError(f"{name}: {attribute!r} must be {_KINDS[kind]}, not {value!r}")
-    for method, count in contract.methods.items():
+            raise ContractError(f"{name}: {attribute!r} must be {kind_name}, not {value!r}")
+    for method, count in _METHODS.items():
         _require_call(getattr(thing, method), f"{name}: {method}", count)
 
 

@@ -155,14 +155,8 @@ def system_defaults(name: str) -> Mapping[str, object]:
 
     Raises: UsageError if the name is unknown.
     """
-    factory = _find("system", name)
-    signature = _signature(factory) if callable(factory) else None
-    parameters = () if signature is None else signature.parameters.values()
-    return {
-        parameter.name: parameter.default
-        for parameter in parameters
-        if parameter.default is not parameter.empty
-    }
+    parameters = _list_parameters(_find("system", name))
+    return {item.name: item.default for item in parameters if item.default is not item.empty}
 
 
 @_loading("system")
@@ -270,10 +264,9 @@ class CheckerConstructor(NamedTuple):
 def checker_constructor(name: str) -> CheckerConstructor:
     """Return the arguments that a checker takes. Raises: UsageError if the name is unknown."""
     factory = _find("checker", name)
-    signature = _signature(factory) if callable(factory) else None
     parameters = [
         parameter
-        for parameter in (signature.parameters.values() if signature else ())
+        for parameter in _list_parameters(factory)
         if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
     ]
     verdict_name = getattr(factory, "name", None)
@@ -340,7 +333,7 @@ def cluster(name: str, *, node_count: int, options: Mapping[str, Value] | None =
     source = {"source": name} if kind.matches(name) else {}
     arguments = {"node_count": node_count, **(options or {}), **source}
     built: Any = _instantiate("cluster", name, kind.create, arguments)
-    contracts.require(built, name, contracts.CLUSTER)
+    contracts.require_cluster(built, name)
     _add_cluster_defaults(built)
     built.cluster_kind = kind
     return cast("Cluster", built)
@@ -521,6 +514,11 @@ def _signature(factory: Callable[..., object]) -> inspect.Signature | None:
         return read_signature(factory)
     except TypeError, ValueError:
         return None  # a builtin without a signature
+
+
+def _list_parameters(plugin: object) -> Iterable[inspect.Parameter]:
+    signature = _signature(plugin) if callable(plugin) else None
+    return () if signature is None else signature.parameters.values()
 
 
 def _has_no_constructor(kind: type) -> bool:
