@@ -68,13 +68,36 @@ class NoTopicError(Exception):
     """A broker's metadata say that a topic which is to be read does not exist."""
 
 
-class KafkaClient[C](DatabaseClient[C]):
+class AbortedError(Exception):
+    """A transaction was aborted on purpose."""
+
+
+class NotReadyError(Exception):
+    """A queue's topic has no leader yet, or a dequeue got no record although some may remain.
+
+    In the second case, other members of the share group may have locked those records.
+    """
+
+
+class Connection(NamedTuple):
+    """What a client of either data type needs."""
+
+    producer: Producer
+    consumer: Consumer
+
+
+class KafkaClient(DatabaseClient[Connection]):
     """What the clients of all data types have in common.
 
     addresses: of the nodes.
     acks: which replicas must have a record before it counts as sent.
     """
 
+    errors: ClassVar = {
+        NoTopicError: Meaning.ABSENT,
+        AbortedError: Meaning.REFUSED,
+        NotReadyError: Meaning.REFUSED,
+    }
     codes: ClassVar = dict.fromkeys(
         (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.INVALID_RECORD), Meaning.REFUSED
     )
@@ -89,14 +112,11 @@ class KafkaClient[C](DatabaseClient[C]):
         self._acks = acks
         self._existing_topics: set[str] = set()
 
-    def limit(self, connection: C, timeout_s: float) -> None:
+    def limit(self, connection: Connection, timeout_s: float) -> None:
         self._deadline_s = time.monotonic() + timeout_s
 
     def code(self, error: Exception) -> int | None:
         return code_of(error)
-
-    def meaning(self, error: Exception) -> Meaning:
-        return Meaning.ABSENT if isinstance(error, NoTopicError) else super().meaning(error)
 
     def _left_s(self) -> float:
         return max(0.0, self._deadline_s - time.monotonic())
@@ -193,18 +213,7 @@ class KafkaClient[C](DatabaseClient[C]):
         raise TimeoutError
 
 
-class AbortedError(Exception):
-    """A transaction was aborted on purpose."""
-
-
-class LogConnection(NamedTuple):
-    """What a client of logs needs."""
-
-    producer: Producer
-    consumer: Consumer
-
-
-class Logs(KafkaClient[LogConnection]):
+class Logs(KafkaClient):
     """Logs, each the records with one key in a partition.
 
     positions: the next offset to read from a log, by session and key.
@@ -212,8 +221,6 @@ class Logs(KafkaClient[LogConnection]):
         Polls return committed records only, in any case.
     records_per_transaction: how many records each transaction sends.
     """
-
-    errors: ClassVar = {AbortedError: Meaning.REFUSED}
 
     def __init__(
         self,
@@ -229,7 +236,7 @@ class Logs(KafkaClient[LogConnection]):
         self._is_transactional = transactional
         self._records_per_transaction = records_per_transaction
 
-    def connect(self, timeout_s: float) -> LogConnection:
+    def connect(self, timeout_s: float) -> Connection:
         transaction_settings = {
             "transactional.id": f"session-{self.session}",
             "transaction.timeout.ms": int(TRANSACTION_LIMIT_S * 1000),
@@ -237,15 +244,15 @@ class Logs(KafkaClient[LogConnection]):
         producer = self._producer(timeout_s, transaction_settings if self._is_transactional else {})
         if self._is_transactional:
             producer.init_transactions(timeout_s)
-        return LogConnection(producer, self._consumer())
+        return Connection(producer, self._consumer())
 
-    def disconnect(self, connection: LogConnection) -> None:
+    def disconnect(self, connection: Connection) -> None:
         connection.producer.purge()
         if not self._is_transactional:  # closing would wait until an open transaction is aborted
             connection.producer.close()
         connection.consumer.close()
 
-    def send(self, connection: LogConnection, key: Value, value: Value) -> Reply:
+    def send(self, connection: Connection, key: Value, value: Value) -> Reply:
         """Append a value to a log, and return its offset."""
         producer = connection.producer
         record_key = json_text(key)
@@ -277,7 +284,7 @@ class Logs(KafkaClient[LogConnection]):
         producer.commit_transaction(self._left_s())
         return offset
 
-    def poll(self, connection: LogConnection, key: Value, start: Value) -> Reply:
+    def poll(self, connection: Connection, key: Value, start: Value) -> Reply:
         """Return `[offset, value]` pairs from an offset on; None continues after the last poll."""
         record_key = json_text(key)
         position_key = (self.session, record_key)
@@ -293,13 +300,6 @@ class Logs(KafkaClient[LogConnection]):
                     break
         self._positions[position_key] = offset
         return Ok(records)
-
-
-class QueueConnection(NamedTuple):
-    """What a client of queues needs."""
-
-    producer: Producer
-    consumer: Consumer
 
 
 @dataclass(eq=False)
@@ -327,14 +327,7 @@ class Member:
             threading.Thread(target=consumer.close, name="leave-group", daemon=True).start()
 
 
-class NotReadyError(Exception):
-    """A queue's topic has no leader yet, or a dequeue got no record although some may remain.
-
-    In the second case, other members of the share group may have locked those records.
-    """
-
-
-class Queues(KafkaClient[QueueConnection]):
+class Queues(KafkaClient):
     """Queues, each a topic whose records are taken by the members of one share group.
 
     The group delivers a record again if it is not acknowledged. So a record that was received
@@ -349,8 +342,6 @@ class Queues(KafkaClient[QueueConnection]):
     connected: the sessions of all clients that are connected.
     create: creates a topic, given the address of a node, the topic's name and a time limit.
     """
-
-    errors: ClassVar = {NotReadyError: Meaning.REFUSED}
 
     def __init__(
         self,
@@ -372,12 +363,12 @@ class Queues(KafkaClient[QueueConnection]):
         self._connected_sessions = connected
         self._create_topic = create
 
-    def connect(self, timeout_s: float) -> QueueConnection:
-        connection = QueueConnection(self._producer(timeout_s), self._consumer())
+    def connect(self, timeout_s: float) -> Connection:
+        connection = Connection(self._producer(timeout_s), self._consumer())
         self._connected_sessions.add(self.session)
         return connection
 
-    def disconnect(self, connection: QueueConnection) -> None:
+    def disconnect(self, connection: Connection) -> None:
         self._connected_sessions.discard(self.session)
         # The last client to disconnect closes the shared members.
         while self._members and not self._connected_sessions:
@@ -386,13 +377,13 @@ class Queues(KafkaClient[QueueConnection]):
         connection.producer.close()
         connection.consumer.close()
 
-    def enqueue(self, connection: QueueConnection, key: Value, value: Value) -> Reply:
+    def enqueue(self, connection: Connection, key: Value, value: Value) -> Reply:
         topic = self._get_or_create_topic(connection.producer, key)
         self.has_changed = True
         self._send(connection.producer, topic, value)
         return Ok()
 
-    def dequeue(self, connection: QueueConnection, key: Value, _: Value) -> Reply:
+    def dequeue(self, connection: Connection, key: Value, _: Value) -> Reply:
         """Poll the share group until a record arrives or the queue proves to be empty.
 
         `has_changed` stays False, since a record that was not acknowledged is delivered again.
