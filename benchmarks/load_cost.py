@@ -1,4 +1,4 @@
-"""Measures what texts and old keys cost the harness, beside a load that writes only integers.
+"""Measures what texts cost the harness, beside a load that writes only integers.
 
     python benchmarks/load_cost.py [--pairs N] [--rate HZ] [SYSTEM:WORKLOAD ...]
 
@@ -160,7 +160,7 @@ def measure(case: str, rate_hz: float, seed: int, options: Sequence[str]) -> Seq
 
 def compare(case: str, rate_hz: float, pairs: int) -> None:
     """Print the row of a case, with the share of time that the default load adds."""
-    loads = (("--load-edition", "1"), ())
+    loads = (("--integer-values",), ())
     with ThreadPoolExecutor() as threads:
         runs = [
             [*threads.map(partial(measure, case, rate_hz, seed), loads)]

@@ -29,8 +29,8 @@ from typing import Annotated, Literal
 import msgspec
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.facets import HANG_MS, DiskFault, MeasuredDelay, SyncFault, Testbed
-from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
+from splitbrain.core.facets import HANG_MS, DiskFault, SyncFault, Testbed
+from splitbrain.core.fault import DrawContext, Injection
 from splitbrain.core.host import Topology
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import System
@@ -39,11 +39,7 @@ from splitbrain.nemeses.node_fault import UniformFault, require_facet, require_r
 
 logger = logging.getLogger(__name__)
 _MAX_RANDOM_MS = 150.0
-"""The longest delay of a random "slow" fault. Any delay above it counts as long."""
-_QUICK_PROOF = "quick_proof"
-"""A key in `ResolvedFault.detail` that marks a long delay as using the current, quick way to prove
-that it took hold. Faults stored by release 0.8.0 or earlier lack it; see
-`_replay_old_long_delay`."""
+"""The longest delay of a random "slow" fault."""
 Shape = Literal["full", "read-only", "slow", "hang", "error"]
 
 
@@ -126,34 +122,6 @@ class Disk(_FailingDisk[DiskParameters]):
     parameters = DiskParameters
     shapes = ("full", "read-only", "slow", "error")
     instruction_type = DiskFault
-
-    def resolve(self, fault: Fault, view: ClusterView) -> ResolvedFault:
-        resolved = super().resolve(fault, view)
-        assert isinstance(resolved.detail, dict)
-        if self._has_long_delay(fault):
-            resolved.detail[_QUICK_PROOF] = True
-        return resolved
-
-    def inject(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
-        has_quick_proof = isinstance(resolved.detail, dict) and _QUICK_PROOF in resolved.detail
-        if not has_quick_proof and self._has_long_delay(resolved.fault):
-            return self._replay_old_long_delay(testbed, resolved)
-        return super().inject(testbed, resolved)
-
-    def _replay_old_long_delay(self, testbed: Testbed, resolved: ResolvedFault) -> Injection:
-        """Inject a long delay that was stored by release 0.8.0 or earlier.
-
-        Those releases proved a delay by waiting for it several times. A replay must take as long,
-        since healing and later faults are timed from the proof.
-        """
-        delay = MeasuredDelay(slow_ms=self.read_parameters(resolved.fault).slow_ms)
-        disks = require_facet(testbed.disks, self.unavailable_reason)
-        proof = disks.fail(resolved.fault.id, dict.fromkeys(resolved.nodes, delay))
-        return Injection(resolved=resolved, proof=proof)
-
-    def _has_long_delay(self, fault: Fault) -> bool:
-        parameters = self.read_parameters(fault)
-        return parameters.shape == "slow" and parameters.slow_ms > _MAX_RANDOM_MS
 
     def random_parameters(self, rng: Keyed, shape: str) -> Mapping[str, Value]:
         params: dict[str, Value] = {"shape": shape}

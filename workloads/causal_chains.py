@@ -84,6 +84,6 @@ class CausalChains(KeyedWorkload[ChainParameters]):
 
     def operations(self, load: Load, parameters: ChainParameters, rng: Keyed) -> Generator:
         chain = Chain(
-            rng.child("chain"), parameters.keys, make_key_sets(load, rng, parameters.ops_per_ring)
+            rng.child("chain"), parameters.keys, make_key_sets(rng, parameters.ops_per_ring)
         )
         return at_rate(chain, load, rng)

@@ -9,14 +9,6 @@ before a fault is used again after it.
 For example, with twelve workers and two keys at a time, six workers share "set/0" and six share
 "set/1". The group that finishes its turn first moves on to another set, while the other continues.
 
-A `Load` holds the settings of the client traffic. These flags of it are on in new runs, and may be
-off in the plans of earlier releases, so that those replay unchanged:
-
-    contended           several workers of each node share a key, and start operations together
-    uses_old_keys       old keys get further turns
-    checks_convergence  eventually consistent registers must end up equal on all nodes
-    checks_final_state  the same for all data types and levels
-
 A workload has up to three groups of checkers. `judges` returns the main ones, which check the
 history. `make_final_checker` may add one that looks for lost or diverged data in the final reads.
 `Stats` enforces the *floor*, the number of operations that must succeed for a valid verdict.
@@ -76,13 +68,8 @@ Positive = Annotated[int, msgspec.Meta(ge=1)]
 
 
 def read_at_every_node(load: Load, reads: Iterable[Invocation]) -> Generator:
-    """Return a generator of these final reads.
-
-    If the final state is checked, the first `KEYS_READ_AT_EVERY_NODE` reads go to every node.
-    """
-    return final_reads(
-        load, reads, everywhere=KEYS_READ_AT_EVERY_NODE if load.checks_final_state else 0
-    )
+    """Return these final reads, of which the first `KEYS_READ_AT_EVERY_NODE` go to every node."""
+    return final_reads(load, reads, everywhere=KEYS_READ_AT_EVERY_NODE)
 
 
 class KeyParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -195,11 +182,7 @@ class KeyedWorkload[P: msgspec.Struct](Workload, ABC):
     def _may_check_final_state(self, load: Load) -> bool:
         has_eventual_registers = self.checker is None and self.level(load) == "eventual"
         if has_eventual_registers:
-            # Eventual registers got a final checker one edition of the load earlier than other data
-            # types did. So their flag is `checks_convergence` instead of `checks_final_state`.
-            return load.checks_convergence
-        if not load.checks_final_state:
-            return False
+            return True
 
         # The parent's final checker might not fit a user's subclass with another data type.
         members_defined_by_user = list_user_defined_names(self)
@@ -250,7 +233,7 @@ def at_rate(
 ) -> Generator:
     """Spread operations at the load's rate, or by default at `worker_rate_hz` for each worker.
 
-    If the load is `contended`, as in new runs, workers start their operations in bursts, so that
+    If the load is `contended`, workers start their operations in bursts, so that
     they overlap.
 
     group_size: how many neighbouring workers share a key, if not all do.
@@ -301,7 +284,6 @@ def key_by_key(
 
     key_prefix = name if prefix is None else prefix
     make_generator = mix_by_weight(**make) if isinstance(make, Mapping) else make
-    reuses_keys = may_return and load.uses_old_keys
     operations = independent_keys(
         lambda number, _key: make_generator(rng.child(name, number), number),
         group_size=group_size,
@@ -309,8 +291,8 @@ def key_by_key(
         unknown_limit=operations_per_key if unknown_limit is None else unknown_limit,
         make_key=lambda number: f"{key_prefix}/{number}" if key_prefix else number,
         # This randomness decides when old keys are used again. With None they never are.
-        returns=rng.child("old keys") if reuses_keys else None,
-        is_brief=gets_short_turns if reuses_keys and are_registers else None,
+        returns=rng.child("old keys") if may_return else None,
+        is_brief=gets_short_turns if may_return and are_registers else None,
         reads_first=are_registers,
         kept_keys=load.kept_keys if may_return else 0,
     )
@@ -325,9 +307,9 @@ def gets_short_turns(number: int) -> bool:
     return number >= FIRST_BRIEF_KEY and number % 3 != 0
 
 
-def make_key_sets(load: Load, rng: Keyed, operations_per_set: int) -> KeySets:
+def make_key_sets(rng: Keyed, operations_per_set: int) -> KeySets:
     """Return which set of keys each operation uses. rng: the workload's randomness."""
-    return KeySets(operations_per_set, rng.child("old keys") if load.uses_old_keys else None)
+    return KeySets(operations_per_set, rng.child("old keys"))
 
 
 def _choose_key_count(load: Load) -> int:
@@ -335,7 +317,7 @@ def _choose_key_count(load: Load) -> int:
 
     If that puts more than `MOST_CONTENDERS` workers on a key, its history is too hard to check.
     More keys are then used, as long as each keeps one worker at every node. For example, twelve
-    workers on three nodes use two keys, or four in an old plan that is not `contended`.
+    workers on three nodes use two keys, or four if the load is not `contended`.
     """
     workers = load.concurrency
     nodes = len(load.nodes)

@@ -83,7 +83,7 @@ class ListAppend(KeyedWorkload[ListAppendParameters]):
     def operations(self, load: Load, parameters: ListAppendParameters, rng: Keyed) -> Generator:
         transactions_rng = rng.child("txn")
         total_weight = parameters.appends + parameters.reads
-        sets = make_key_sets(load, rng, parameters.txns_per_set)
+        sets = make_key_sets(rng, parameters.txns_per_set)
 
         @lru_cache(maxsize=1)  # workers that must still wait ask for the same operation again
         def make_transaction(number: int) -> Invocation:

@@ -104,16 +104,13 @@ class LongFork(KeyedWorkload[LongForkParameters]):
     drawable_parameters = {"group_size": (2, 5), "writes": (3,)}
 
     def operations(self, load: Load, parameters: LongForkParameters, rng: Keyed) -> Generator:
-        groups = make_key_sets(load, rng, parameters.group_size)
+        groups = make_key_sets(rng, parameters.group_size)
         return at_rate(Groups(rng.child("groups"), parameters, groups), load, rng)
 
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
-        """Read each group, the last one first. Plans of earlier releases read only group 0."""
+        """Read each group, the last one first."""
         parameters = self.read_parameters(load)
-        groups = {key // parameters.group_size for key in keys if isinstance(key, int)}
-        # `checks_final_state` is false for plans of earlier releases, which must replay unchanged.
-        if not groups or not load.checks_final_state:
-            groups = {0}
+        groups = {key // parameters.group_size for key in keys if isinstance(key, int)} or {0}
 
         rng = Keyed.of(load.seed, self.name)
         reads = (make_group_read(group, parameters, rng) for group in sorted(groups, reverse=True))

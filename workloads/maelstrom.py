@@ -148,7 +148,7 @@ class Kafka(Logs):
         has_queries = load.functions is None or "committed" in load.functions
         # The load uses one group of `log_count` logs at a time. `log_groups.of(number)` returns the
         # index of the group that the operation with this number uses.
-        log_groups = make_key_sets(load, rng, log_count * parameters.ops_per_key)
+        log_groups = make_key_sets(rng, log_count * parameters.ops_per_key)
 
         def make_operation(number: int) -> Invocation:
             operation_rng = rng.child(number)

@@ -85,12 +85,8 @@ class Mutexes(KeyedWorkload[MutexParameters]):
     facts = {}
 
     def level(self, load: Load) -> str | None:
-        """Return the requested level, or by default "fenced".
-
-        Plans of earlier releases default to None, which leaves the choice to the checker.
-        """
-        # `accepts_fencing` is false only for stored plans with an early edition of the load.
-        return super().level(load) or ("fenced" if load.accepts_fencing else None)
+        """Return the requested level, or by default "fenced"."""
+        return super().level(load) or "fenced"
 
     def operations(self, load: Load, parameters: MutexParameters, rng: Keyed) -> Generator:
         held_ns = parameters.held_ms * 1_000_000

@@ -40,11 +40,7 @@ class PingChains(KeyedWorkload[PingParameters]):
     floor = Floor(during=3, after=1)  # a chain fails when any of its nodes is unreachable
 
     def operations(self, load: Load, parameters: PingParameters, rng: Keyed) -> Generator:
-        chains = parameters.concurrent_chains
-        # With 0, `key_by_key` chooses the number of chains. Stored plans of earlier releases, in
-        # which `contended` is false, must replay with two workers on each chain instead.
-        if chains == 0 and not load.contended:
-            chains = max(1, load.concurrency // 2)
+        chains = parameters.concurrent_chains  # with 0, `key_by_key` chooses their number
 
         def make_chain_generator(_: Keyed, chain_number: int) -> Generator:
             # `Numbered` passes a running count. Including the chain's number makes each ping unique

@@ -61,7 +61,7 @@ class Sessions(KeyedWorkload[SessionsParameters]):
     def operations(self, load: Load, parameters: SessionsParameters, rng: Keyed) -> Generator:
         keys_rng = rng.child("keys")
         total_weight = parameters.reads + parameters.writes
-        sets = make_key_sets(load, rng, parameters.ops_per_set)
+        sets = make_key_sets(rng, parameters.ops_per_set)
 
         def make_operation(number: int) -> Invocation:
             # The load moves through small sets of keys, because the anomalies of sessions need only

@@ -53,8 +53,7 @@ class UniqueIds(Workload):
         calls = processes(self.process, load)
         hz = load.rate_hz or CLIENT_RATE_HZ * load.concurrency
         rng = Keyed.of(load.seed, self.name).child("rate")
-        # In a burst, several clients start together. `contended` is false in plans of earlier
-        # releases, which must replay unchanged.
+        # In a burst, several clients start together.
         if load.contended:
             return time_limit(in_bursts(calls, hz, rng, nodes=len(load.nodes)), load.time_limit_s)
         return time_limit(rate(calls, hz, rng), load.time_limit_s)

@@ -202,9 +202,6 @@ class Watches(KeyedWorkload[WatchParameters]):
     def final(self, load: Load, keys: Sequence[Value]) -> Generator | None:
         """Delete an item, to show that the system serves again. Then try each node's watches."""
         deletion = final_reads(load, [Invocation("update", KEY, [[0, None]])])
-        if not load.checks_final_state:  # a stored plan with an older edition of the load
-            return deletion
-
         watchers = min(load.concurrency, len(load.nodes))
         watching = reserve((watchers, each_worker(AwaitOwnUpdate())), rest=DONE)
         return phases(deletion, time_limit(watching, self.read_parameters(load).delivery_s + 5))

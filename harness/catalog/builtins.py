@@ -230,11 +230,12 @@ NEMESES = _entries(
      "saves an emulated machine at a rare state, from which each seed continues"),
 )  # fmt: skip
 
-# A package is a named group of nemeses, and an edition is a version of these groups.
-_ADDED_IN_EDITION_2 = (
+PACKAGED_IF_USABLE = (
     *("admin", "file-crash", "file-power", "wipe", "reset", "cancel", "failpoint"),
-    *("pod-delete", "pod-evict"),
+    *("pod-delete", "pod-evict", "thread-pause"),
 )
+"""Kinds that many systems and clusters lack. A package brings one only to a run that has its facet,
+so that the others do not lose turns to it."""
 PACKAGES: Mapping[str, tuple[str, ...]] = {
     "network": ("partition", "packets"),
     "process": ("kill", "stop", "pause", "restart"),
@@ -247,8 +248,7 @@ PACKAGES: Mapping[str, tuple[str, ...]] = {
     "all": (
         *("partition", "packets", "kill", "stop", "pause", "restart", "reboot", "power"),
         *("stress", "disk", "clock", "membership", "dns"),
-        *_ADDED_IN_EDITION_2,
-        "thread-pause",
+        *PACKAGED_IF_USABLE,
     ),
 }
 """Packages of nemeses: only faults that a correct system survives, if the cluster supports them.
@@ -257,9 +257,6 @@ Those in "transient" leave no damage behind once they are healed and the system 
 may: wrong clocks leave wrong timestamps, disk faults and power cuts lose data, and a member that
 was removed and added again may differ from the others.
 """
-PACKAGED_SINCE: Mapping[str, int] = {**dict.fromkeys(_ADDED_IN_EDITION_2, 2), "thread-pause": 3}
-"""The edition in which each later kind of fault joined the packages. A stored plan with an older
-`package_edition` does not get that kind, and so replays unchanged."""
 
 CHECKERS = _entries(
     "splitbrain.checkers",

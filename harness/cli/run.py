@@ -61,7 +61,6 @@ from splitbrain.core.errors import FaultError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import ALL_DRAWINGS
-from splitbrain.core.workload import LOAD_EDITION
 
 if TYPE_CHECKING:
     from splitbrain.cli.keeping import Keeping
@@ -170,12 +169,10 @@ _DEFAULT_HOLD_S = 3600.0
     help="Seed of all random choices.  [default: a new one for each run]",
 )
 @plan_option(
-    "load-edition",
-    "load_edition",
-    "Use 1 for the load of older releases: integer values, and keys that are used once.  "
-    f"[default: {LOAD_EDITION}]",
-    type=click.IntRange(1, LOAD_EDITION),
-    metavar="NUMBER",
+    "integer-values",
+    "integer_values",
+    "Write plain integers instead of texts of all sizes. It is faster, and finds less.",
+    is_flag=True,
 )
 @click.option(
     "--schedule",
@@ -358,6 +355,10 @@ def _perform_runs(request: RunRequest, collected: Collected | None, cleanup: Exi
     from splitbrain.cli.run_series import RunSeries  # noqa: PLC0415
 
     plan = _build_plan(options, base_plan, store, request.test)
+    if repeated is not None:
+        plan = repeated.keep_faults(plan)
+        if repeated.other_version:
+            say(repeated.describe_other_version(), 0)
     _say_if_faults_may_differ(plan, repeated)
     kind.precheck(lambda line: click.echo(line, err=True))
     fetch_releases(plan)

@@ -29,7 +29,6 @@ from splitbrain.core.facets import (
     FailedFileCall,
     FileCorruption,
     FileTrap,
-    MeasuredDelay,
     StressLoad,
 )
 from splitbrain.core.file_operations import FilePoint, FileRecord
@@ -222,9 +221,6 @@ class AgentDisks(HostFacet[DiskFault]):
             "hangs": fault_by_layer[layer].hangs,
         }
         request: dict[str, Value] = {"layer": layer, "fault": fault, "required": required}
-        # The agent normally proves a long delay by seeing that a call is held. With "measures", it
-        # waits for a whole test write instead, however long that takes.
-        request["measures"] = isinstance(fault_by_layer[layer], MeasuredDelay)
         return dict(ask(self._host(node), "disk", request, timeout_s=limit_s)["folders"])
 
 

@@ -271,10 +271,7 @@ class VirtualTiming(Timing):
 
     def deploy(self, experiment: Experiment) -> Specs:
         """Deploy the system to the simulator. Raises: UsageError when it cannot be simulated."""
-        plan = experiment.plan
-        return self._world.deploy(
-            require_simulated(experiment.system), plan.seed, plan.load_edition
-        )
+        return self._world.deploy(require_simulated(experiment.system), experiment.plan.seed)
 
     def make_workers(
         self, experiment: Experiment, journal: Journal, clients: ClientFactory | None

@@ -30,7 +30,6 @@ class CatalogEntry:
     parameters: Mapping[str, Value] = field(default_factory=dict)
     concurrency: int = 10
     rate_hz: float | None = None
-    load_edition: int = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

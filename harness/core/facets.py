@@ -339,11 +339,6 @@ class DiskFault(_Fault, frozen=True, kw_only=True):
         return self.slow_ms >= HANG_MS
 
 
-# This class adds no fields. Its type alone asks the node to measure the full delay.
-class MeasuredDelay(DiskFault, frozen=True, kw_only=True):
-    """A slow disk whose proof is a whole test write, however long that takes."""
-
-
 class SyncFault(DiskFault, frozen=True, kw_only=True):
     """A disk whose errors show only when a file is synced."""
 

@@ -1,10 +1,7 @@
 """A run as plain values: its plan, its result, and its progress.
 
-A `Plan` is stored with its run, and must give the same run when a later release replays it. So when
-a release changes how runs behave, the plan gets a field that selects the behaviour, and older plans
-keep the old value. These compatibility fields are `package_edition`, `contended`, `load_edition`,
-`awaits_recovery`, `retries` and `doubts_small_samples`. The schedules of planted bugs and known
-findings also keep their old values, because they were tuned with them.
+A `Plan` is stored with its run. The same release repeats the run from it; a later one performs its
+faults and operations by its own rules. `plan_migration` reads the plans of earlier releases.
 
 To draw a schedule is to generate random faults from the seed; a drawing is a strategy for that.
 Times "on plain hardware" are multiplied by the pace of a slower cluster.
@@ -25,6 +22,7 @@ from splitbrain.core.fault import ResolvedFault, Schedule
 from splitbrain.core.findings import Needs
 from splitbrain.core.objectives import Objectives
 from splitbrain.core.operation import Operation
+from splitbrain.core.plan_migration import AcceptsSwitches
 from splitbrain.core.roles import split_aim
 from splitbrain.core.rules import AppliedRule
 from splitbrain.core.scenario import Scenario
@@ -46,7 +44,7 @@ ALL_DRAWINGS = (*DRAWINGS, FOR_FAILOVER, CATCH_UP, "crash-loop", "damage")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class Plan(AcceptsSwitches):
     """The parameters of a run; picklable, and sufficient to repeat it."""
 
     system: str
@@ -54,19 +52,14 @@ class Plan:
     the cluster are named in the same way."""
     workload: str
     nemeses: tuple[str, ...] = ()
-    package_edition: int = 3
-    """For compatibility: the version of the packages of nemeses, such as `all`. Later editions
-    contain more kinds of fault."""
     cluster: str = "embedded"
     node_count: int = field(default=5, metadata={"limits": (1, 50)})
     time_limit_s: float = field(default=30.0, metadata={"limits": (0.1, _WEEK_S)})
     concurrency: int = field(default=10, metadata={"limits": (1, 1000)})
-    contended: bool = False
-    """For compatibility: whether several clients of each node share a key, and start operations
-    together. Commands and the pytest fixture set it for new runs."""
-    load_edition: int = 1
-    """For compatibility: the version of the generated load. Commands and the pytest fixture set it
-    to `LOAD_EDITION`, which lists the versions."""
+    contended: bool = True
+    """Whether several clients of each node share a key, and start operations together."""
+    integer_values: bool = False
+    """Whether the load writes plain integers, although the system can store texts."""
     fill_bytes: int = 0
     """If set, most values are large until so many bytes were sent. Needs `max_value_bytes`."""
     client_processes: int = field(default=1, metadata={"limits": (1, 64)})
@@ -78,13 +71,6 @@ class Plan:
     """How a schedule is drawn: one of `ALL_DRAWINGS`."""
     overtime: bool = False
     """Whether the load goes on after its time limit while too little was tested."""
-    awaits_recovery: bool = True
-    """For compatibility: whether missing data is read again until the recovery bound, and overtime
-    also waits for a kind of operation that fails. True in all new runs."""
-    retries: bool = True
-    """For compatibility: whether the final phase retries the reads and writes that have not worked
-    since healing. True in all new runs. If false, the load goes on instead while a kind of
-    operation fails, and `tolerates` is not tested."""
     operation_timeout_s: float = field(default=2.0, metadata={"limits": (0.01, 3600.0)})
     """Time after which the outcome of an operation is unknown, on plain hardware."""
     plugin_timeout_s: float | None = field(default=None, metadata={"limits": (0.1, _WEEK_S)})
@@ -109,9 +95,6 @@ class Plan:
     """Names of checkers beside the workload's own."""
     objectives: Objectives | None = None
     """Limits for the whole load, beside the system's own."""
-    doubts_small_samples: bool = False
-    """For compatibility: whether the run is unknown if only few requests have met one of
-    `objectives`, as in 0.10.0. False in all new runs, which warn."""
     schedule: Schedule | None = None
     """The faults; None draws them from the seed."""
     schedule_is_written: bool = False

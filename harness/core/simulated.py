@@ -197,10 +197,8 @@ class SimulatedCluster(Protocol):
     def run_until(self, holds: Callable[[], bool], deadline_ns: int) -> bool:
         """Advance time until the condition holds or the deadline; return whether it holds."""
 
-    def deploy(
-        self, system: Simulated, seed: int, edition: int = ...
-    ) -> Mapping[str, Sequence[DaemonSpec]]:
-        """Deploy a system; return the daemons of its nodes. edition: the plan's `load_edition`."""
+    def deploy(self, system: Simulated, seed: int) -> Mapping[str, Sequence[DaemonSpec]]:
+        """Deploy a system; return the daemons of its nodes."""
 
     def ask(
         self, client: str, request: Request, deadline_ns: int, respond: Callable[[Response], None]

@@ -1,9 +1,4 @@
-"""What a workload is given, and the values that it declares.
-
-A stored run must generate the same operations when a later release replays it. So each change to
-the generated load gets a new edition, which `LOAD_EDITION` lists. The properties of `Load` say
-which of these changes a run's edition includes.
-"""
+"""What a workload is given, and the values that it declares."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -39,57 +34,18 @@ class Load:
     """The functions that the system supports; None for all. See `Workload.optional`."""
     reads_all_everywhere: bool = False
     """Whether final reads that go to every node do so for all keys, not only for the last ones."""
-    contended: bool = False
+    contended: bool = True
     """Whether several workers of each node share a key, and start operations together."""
     first_unique: int = 1
     """Where unique values begin: above those of earlier runs, if their data is still there."""
-    edition: int = 1
-    """See `LOAD_EDITION`."""
     fill_bytes: int = 0
     """How many bytes the run is to write in order to fill the store; 0 in ordinary runs."""
     kept_keys: int = 0
     """How many keys get a few operations at first and none later, so that their data gets old."""
 
-    @property
-    def uses_old_keys(self) -> bool:
-        """Whether built-in workloads return to keys that they have used before."""
-        return self.edition >= 2
+    # Every load does all this. The names are for users' workloads that ask.
+    uses_old_keys = checks_convergence = checks_final_state = accepts_fencing = True
 
-    @property
-    def checks_convergence(self) -> bool:
-        """Whether all nodes must end with the same values of eventually consistent registers."""
-        return self.edition >= 3
-
-    @property
-    def checks_final_state(self) -> bool:
-        """Whether the nodes must agree in the end for all data types and levels."""
-        return self.edition >= 4
-
-    @property
-    def accepts_fencing(self) -> bool:
-        """Whether a lock with fencing tokens may get a second holder once its lease has expired.
-
-        This is only the default: a consistency level that is set for the run takes precedence.
-        """
-        return self.edition >= 3
-
-
-LOAD_EDITION = 6
-"""The edition of the load in new runs. Raise it when a seed would give other operations.
-
-1: integers, on keys that are used once. 2: values of all sizes, and old keys are used again.
-3: eventual registers are read at every node until they agree, clients avoid roles without a port,
-and hunts stall the holders of locks. 4: all data types are read at every node in the end, and at
-every level the nodes must then agree and have the acknowledged changes. 5: see `EXACT_FAULTS`.
-6: see `SILENT_FAULTS`; the load also goes on before the final reads, to test recovery."""
-
-EXACT_FAULTS = 5
-"""The edition from which the simulator's Pareto jitter is that of real hosts, the simulator counts
-the messages that meet a fault, and drawn faults that wait for a condition wait for their turn."""
-
-SILENT_FAULTS = 6
-"""The edition from which some random kills are silent, and a simulated power cut closes no
-connection. The times and targets of a seed's faults are the same as before."""
 
 KEPT_KEYS = 12
 """The `Load.kept_keys` of a run with upgrades."""

@@ -95,13 +95,12 @@ class KeySets(msgspec.Struct, frozen=True):
     """
 
     operations_per_set: int
-    rng: Keyed | None
-    """None if no set returns."""
+    rng: Keyed
 
     def of(self, operation: int) -> int:
         """Return the number of an operation's set. Both count from 0."""
         newest = operation // self.operations_per_set
-        if self.rng is None or not newest:
+        if not newest:
             return newest
         return _set_of_turn(self.rng, operation // short_turn(self.operations_per_set), newest)
 

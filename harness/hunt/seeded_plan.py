@@ -55,11 +55,9 @@ def vary_plan_by_seed(
     plan = replace(base, seed=seed, **{name: drawn[name] for name in drawn if name not in fixed})
     # If there are roles, they determine the number of nodes, whatever was drawn.
     plan = replace(plan, node_count=count_nodes_for_roles(plan) or plan.node_count)
-    # A workload's parameters for hunts, such as stalling the holders of locks, came with edition 3
-    # of the load. Older plans go without them, so that their seeds give the same runs as before.
-    if plan.load_edition >= 3:
-        hunt_parameters = catalog.workload(plan.workload).hunt_parameters
-        plan = replace(plan, parameters={**hunt_parameters, **plan.parameters})
+    # A workload may have parameters for hunts, such as stalling the holders of locks.
+    hunt_parameters = catalog.workload(plan.workload).hunt_parameters
+    plan = replace(plan, parameters={**hunt_parameters, **plan.parameters})
     if (seed + 1) % _FAILOVER_EVERY == 0 and _may_await_failovers(plan, fixed):
         # With `overtime`, the load may exceed its time limit while too little has been tested.
         plan = replace(plan, drawing=FOR_FAILOVER, overtime=True)

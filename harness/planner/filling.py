@@ -49,9 +49,8 @@ def can_fill(usual: Experiment) -> bool:
     kind = usual.cluster.cluster_kind
     if usual.cluster.is_attached or kind.is_simulated or kind.emulated:
         return False
-    # A system sets `max_value_bytes` if its client can store long texts. `uses_old_keys` is false
-    # only for an old edition of the load, which never returns to a key.
-    supports_large_values = system.max_value_bytes is not None and usual.load.uses_old_keys
+    # A system sets `max_value_bytes` if its client can store long texts.
+    supports_large_values = system.max_value_bytes is not None and not usual.plan.integer_values
     return supports_large_values and system.max_fill_bytes != 0
 
 

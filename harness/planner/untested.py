@@ -101,9 +101,10 @@ def _list_untested_values(knowledge: Knowledge) -> Iterator[tuple[str, str]]:
     usual = knowledge.usual_experiment
     if usual.system.max_value_bytes is None:
         yield "values other than integers", _STRINGS_ADVICE
-    elif usual.values is None and usual.plan.load_edition > 1:
-        # The system accepts strings, but this workload sent none. That is not reported for edition
-        # 1 of the load, in which no workload sends strings.
+    elif usual.plan.integer_values:
+        yield "values other than integers", "leave out --integer-values"
+    elif usual.values is None:
+        # The system accepts strings, but this workload sent none.
         what = f"values other than integers in the workload {usual.workload.name}"
         yield what, _ONLY_INTEGERS_REASON
 

@@ -73,7 +73,7 @@ class StartArguments(_Common, total=False):
 
     workload: Plugin[Workload] | None
     bug: str | None
-    load_edition: int | None
+    integer_values: bool | None
     concurrency: int | str | None
     client_processes: int | None
     keep_data: int | None

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facts import Facts
-from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.fault import Schedule
+from splitbrain.core.run import FOR_FAILOVER, Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.store.result_file import result_if_readable
 from splitbrain.store.run_directory import OWN_MACHINE, load_run
@@ -17,10 +18,6 @@ from splitbrain.util.resource_limits import USUAL, within
 from splitbrain.version import __version__
 
 _HASH_SHOWN = 8
-
-_DEFAULTS_UNTIL_0_2 = {"cassandra": {"commitlog_sync": "periodic"}}
-"""By system, the option defaults that changed after release 0.2. A plan stores only the options
-that the user gave, so replays of older runs need the old defaults added."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +34,28 @@ class RepeatedRun:
     """Identifies the emulated machine by its "image" and "sources"; None on other clusters."""
     file: Path | None = None
     """The exported file that it came from, if any."""
+    other_version: str | None = None
+    """The version of splitbrain that made it, unless that is this one."""
+    former_schedule: Schedule | None = None
+    """Its schedule, if this version may draw another one from its seed."""
+
+    def keep_faults(self, plan: Plan) -> Plan:
+        """Return a plan with the faults of the stored run, unless the user has changed it.
+
+        Scenarios and the drawing `FOR_FAILOVER` follow the system, and never had fixed times.
+        """
+        follows_system = bool(plan.scenarios) or plan.drawing == FOR_FAILOVER
+        lists_faults = plan.script is not None or bool(plan.kinds())
+        if plan != self.plan or not self.former_schedule or follows_system or lists_faults:
+            return plan
+        return replace(plan, schedule=self.former_schedule, nemeses=self.former_schedule.kinds)
+
+    def describe_other_version(self) -> str:
+        """Return a message that the repetition is not exact, and how to get one that is."""
+        return (
+            f"release {self.other_version} made this run, so it is replayed with today's load "
+            f"and rules; to repeat it exactly, install {self.other_version}"
+        )
 
     def add_comparison_note(self, result: RunResult) -> RunResult:
         """Return the result, with a note whether the same plan produced the same trace hash."""
@@ -73,15 +92,14 @@ def load_replay(path: Path) -> RepeatedRun:
         is_same_code = result.version == __version__ or (path / OWN_MACHINE).exists()
         trace_hash = result.trace_hash if is_same_code else None
 
-    plan = stored.plan
-    if result is not None and result.version.startswith(("0.1.", "0.2.")):
-        plan = replace(plan, options={**_DEFAULTS_UNTIL_0_2.get(plan.system, {}), **plan.options})
-
+    version = __version__ if result is None else result.version
     return RepeatedRun(
         path=path,
-        plan=plan,
+        plan=stored.plan,
         trace_hash=trace_hash,
         machine=Facts(stored.evidence.facts).machine,
+        other_version=None if version == __version__ else version,
+        former_schedule=stored.schedule if stored.switches.drew_other_faults else None,
     )
 
 

@@ -31,7 +31,7 @@ For example, say that writes at n2 have only failed since healing, and the bound
     retry_start_ns       The retries begin.
     last_retry_round_ns  Their last round begins.
 
-Branches that ask `legacy_outages` concern only the plans of older releases.
+Branches that ask `legacy_outages` concern only runs without retries.
 """
 
 from collections.abc import Iterator, Sequence

@@ -58,10 +58,6 @@ class _KindState:
     """How many operations began since `count_from_now`."""
     is_answered: bool = False
     """Whether an operation that began since `count_from_now` was answered."""
-    failures: int = 0
-    """The number of failures since the last answer."""
-    successes_before_failures: int = 0
-    """The value of `ServiceWatch._all_successes` when the current series of `failures` began."""
     was_ever_unsuccessful: bool = False
     unsuccessful_without_fault: int = 0
     """How many ended without success while no fault was under way and the system served again."""
@@ -341,17 +337,6 @@ class ServiceWatch:
         last = self._last_write_index_by_node
         return all(last[node] >= self._count_from_index for node in nodes if node in last)
 
-    def find_stalled_kind(self) -> str | None:
-        """Return a kind of operation that once worked, and now fails while others succeed."""
-        for kind, state in self._kinds.items():
-            # These came during this kind's series of failures, so they are all of other kinds.
-            other_successes = self._all_successes - state.successes_before_failures
-            keeps_failing = state.failures >= MIN_FAILURES_IN_A_ROW
-            others_work = other_successes >= MIN_FAILURES_IN_A_ROW
-            if state.succeeded_at and keeps_failing and others_work:
-                return kind
-        return None
-
     def find_untested_kind(self) -> str | None:
         """Return a kind that never succeeded, but was hardly tried while no fault was under way.
 
@@ -436,12 +421,7 @@ class ServiceWatch:
             if self._serving_since_index is not None and reply.invoke > self._serving_since_index:
                 state.unsuccessful_without_fault += 1
 
-        if has_failed:
-            if not state.failures:
-                state.successes_before_failures = self._all_successes
-            state.failures += 1
-        else:
-            state.failures = 0
+        if not has_failed:
             state.is_answered |= reply.invoke >= self._count_from_index
 
     def _note_since_step(

@@ -30,6 +30,7 @@ from splitbrain.core.evidence import Evidence, Log, Message, Trace, from_journal
 from splitbrain.core.fault import ResolvedFault, Schedule
 from splitbrain.core.journal import Decoded, FaultEvent, JournalSource
 from splitbrain.core.names import file_name
+from splitbrain.core.plan_migration import StoredSwitches, migrate_plan, read_switches
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value, require_value
@@ -310,6 +311,7 @@ class StoredRun:
     evidence: Evidence
     schedule: Schedule | None
     result: Value
+    switches: StoredSwitches = StoredSwitches()
     warnings: tuple[str, ...] = ()
 
 
@@ -451,7 +453,7 @@ def load_run(path: Path) -> StoredRun:
     """
     require_no_links(path)
     evidence, warnings = _read_evidence(path)
-    plan = _read_as(path / "plan.json", plan_from_value)
+    plan, switches = _read_as(path / "plan.json", _read_plan) or (None, StoredSwitches())
     if plan is None:
         warnings.append("plan.json is missing: the run's own checkers are not known")
     facts = _read_json(path / "facts.json")
@@ -484,8 +486,13 @@ def load_run(path: Path) -> StoredRun:
         evidence=evidence,
         schedule=schedule,
         result=_read_json(path / "result.json"),
+        switches=switches,
         warnings=tuple(warnings),
     )
+
+
+def _read_plan(value: Value) -> tuple[Plan, StoredSwitches]:
+    return plan_from_value(value), read_switches(value)
 
 
 def _read_evidence(path: Path) -> tuple[Evidence, list[str]]:
@@ -660,28 +667,25 @@ def _to_value(item: object) -> Value:
 
 
 def plan_from_value(value: Value) -> Plan:
-    """Read a plan from JSON; fields of newer versions are ignored.
+    """Read a plan of any release from JSON; fields of newer versions are ignored.
 
     Raises: UsageError when it is something else.
     """
     value = reveal(value)
     if not isinstance(value, dict):
         raise UsageError("this is not the plan of a run: it is not an object")
+    value = dict(migrate_plan(value))
     schedule = value.get("schedule")
-
-    # A plan that lacks these fields is from an earlier release, and must replay as it ran then.
-    value = {"package_edition": 1, "awaits_recovery": False, "retries": False, **value}
-    if value.get("objectives") and "keeps_old_data" in value:  # a field that 0.10.0 has added
-        value = {"doubts_small_samples": True, **value}
     fields: dict[str, object] = {
         "schedule": None if schedule is None else Schedule.from_value(schedule),
         "resolved": _convert_list(value.get("resolved"), ResolvedFault.from_value),
         "operations": _convert_list(value.get("operations"), PlannedOperation.from_value),
     }
-    for name, field_type in get_type_hints(Plan).items():
+    types = get_type_hints(Plan)
+    for name in (field.name for field in dataclasses.fields(Plan)):
         if name in value and name not in fields:
             try:
-                fields[name] = msgspec.convert(value[name], field_type)
+                fields[name] = msgspec.convert(value[name], types[name])
             except msgspec.ValidationError as error:
                 raise UsageError(f"this is not the plan of a run: {name}: {error}") from error
 

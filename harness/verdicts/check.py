@@ -269,7 +269,7 @@ def _check_run(path: Path, options: CheckOptions) -> RunResult:
 
     facts = adjust_facts(stored.evidence.facts, options, checkers)
     earlier_verdicts = _get_reusable_verdicts(stored_result, options)
-    legacy_verdicts = _select_legacy_verdicts(stored.plan, stored.evidence, earlier_verdicts)
+    legacy_verdicts = _select_legacy_verdicts(stored, earlier_verdicts)
     case = dataclasses.replace(
         _build_case(stored, stored_result),
         evidence=dataclasses.replace(stored.evidence, facts=facts),
@@ -326,18 +326,18 @@ def _compare_with_stored(
 
 
 def _select_legacy_verdicts(
-    plan: Plan | None, evidence: Evidence, stored_verdicts: Mapping[str, Verdict]
+    stored: StoredRun, stored_verdicts: Mapping[str, Verdict]
 ) -> Mapping[str, Verdict]:
     """Return the stored verdicts that are kept instead of being computed again.
 
     They belong to checkers whose current rules cannot judge a run of an older release.
     """
-    if plan is None:
+    if stored.plan is None:
         return {}
     return {
         name: verdict
         for name, verdict in stored_verdicts.items()
-        if legacy.keeps_stored_verdict(plan, evidence, name)
+        if legacy.keeps_stored_verdict(stored.switches, stored.evidence, name)
     }
 
 

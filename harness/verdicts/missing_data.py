@@ -127,7 +127,7 @@ def _may_rely_on_final_reads(checker: Checker, evidence: Evidence) -> bool:
     """Return whether repeating the final reads might change a checker's verdict.
 
     A built-in checker must declare that. For a user's checker it is assumed unless denied, except
-    in replays of releases that did not ask such checkers.
+    in runs without retries, which did not ask such checkers.
     """
     if is_users(checker):
         may_rely = checker.relies_on_final_reads is not False

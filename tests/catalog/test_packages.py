@@ -15,7 +15,6 @@ from splitbrain.core.verdict import Status
 from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 PLAN = Plan(
@@ -91,7 +90,7 @@ def test_many_kinds_take_turns_and_few_are_all_at_work() -> None:
     few = prepare(replace(PLAN, nemeses=("process",))).experiment
     assert few.optional == {"kill", "stop", "pause", "restart"}
     many = prepare(PLAN).experiment
-    later = set(catalog.PACKAGED_SINCE) - {"cancel"}  # that one needs nothing but clients
+    later = set(catalog.PACKAGED_IF_USABLE) - {"cancel"}  # that one needs nothing but clients
     assert set(many.nemeses) == set(catalog.PACKAGES["all"]) - later
 
 
@@ -100,17 +99,6 @@ def test_packages_have_later_kinds_where_the_system_declares_them() -> None:
     kinds = prepare(plan).experiment.nemeses.keys()
     assert "admin" in kinds
     assert "wipe" not in kinds
-
-
-def test_a_plan_from_before_a_package_grew_keeps_its_faults() -> None:
-    plan = Plan(system="etcd", workload="register", nemeses=("all",), node_count=3)
-    stored: Any = plan_to_value(plan)
-    assert plan_from_value(stored) == plan
-    del stored["package_edition"]
-    former = tuple(kind for kind in catalog.PACKAGES["all"] if kind not in catalog.PACKAGED_SINCE)
-    schedule = prepare(plan_from_value(stored)).experiment.schedule
-    assert schedule == prepare(replace(plan, nemeses=former)).experiment.schedule
-    assert schedule != prepare(plan).experiment.schedule
 
 
 @pytest.mark.thorough

@@ -124,7 +124,7 @@ def test_a_subclass_of_the_workload_may_replace_process():
     assert {it.key for it in simulate(mine.main(LOAD), workers=4).operations} == {"mine"}
 
 
-@pytest.mark.parametrize("change", [{}, {"contended": True}, {"contended": True, "rate_hz": 50}])
+@pytest.mark.parametrize("change", [{}, {"contended": False}, {"rate_hz": 50}])
 def test_a_seed_gives_the_operations_of_earlier_releases(change):
     class Released(KeyedWorkload):
         name, parameters = "unique-ids", unique_ids.UniqueIdsParameters

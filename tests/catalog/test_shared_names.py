@@ -180,9 +180,7 @@ def test_a_built_in_checker_runs_beside_the_users_of_its_name(name_of, name, sou
         "system": {"system": name_of(type("Mine", (StoreSystem,), {"checkers": (mine,)}))},
         "workload": {"workload": name_of(Carts)},
     }[source]
-    prepared = prepare(
-        make_plan(**{"system": "store", "workload": "cart", **fields}, load_edition=4)
-    )
+    prepared = prepare(make_plan(**{"system": "store", "workload": "cart", **fields}))
     users, builtin = (checker for checker in prepared.checkers if checker.name == name)
     assert isinstance(users, mine)
     assert type(builtin) is type(catalog.checker(name, builtin.parameters()))

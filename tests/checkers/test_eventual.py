@@ -14,7 +14,6 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 from splitbrain.workloads.register import Register
 
@@ -207,8 +206,7 @@ def test_agrees_with_the_definition(checker):
     assert len(covered) == 5
 
 
-@pytest.mark.parametrize(("edition", "is_checked"), [(2, False), (LOAD_EDITION, True)])
-def test_new_runs_compare_every_key_at_every_node(edition, is_checked, monkeypatch):
+def test_new_runs_compare_every_key_at_every_node(monkeypatch):
     monkeypatch.setattr(Register, "read_everywhere", 1)
     plan = Plan(
         system=f"{sickly_store.__file__}:SicklyStore",
@@ -217,11 +215,10 @@ def test_new_runs_compare_every_key_at_every_node(edition, is_checked, monkeypat
         node_count=2,
         time_limit_s=1.0,
         rate_hz=100.0,
-        load_edition=edition,
     )
     result = simulate(plan)
     assert result.valid
-    assert ("eventual" in result.verdicts) is is_checked
+    assert "eventual" in result.verdicts
     final_ns = result.evidence.phase_start_ns("final")
     asked = {(item.key, item.node) for item in result.evidence.history if item.start_ns >= final_ns}
-    assert (len(asked) == 2 * len({key for key, _ in asked})) is is_checked
+    assert len(asked) == 2 * len({key for key, _ in asked})

@@ -323,15 +323,7 @@ def test_a_run_overrides_only_the_same_limit_of_its_system():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("later_fields", "status"),
-    [
-        pytest.param(["doubts_small_samples", "keeps_old_data"], Status.VALID, id="0.9.0"),
-        pytest.param(["doubts_small_samples"], Status.UNKNOWN, id="0.10.0"),
-        pytest.param([], Status.VALID, id="today"),
-    ],
-)
-def test_a_replay_judges_a_small_sample_as_its_release_did(later_fields, status):
+def test_a_replay_only_warns_of_a_small_sample():
     limits = Objectives(p99_ms=5000)
     plan = Plan(
         system="raft",
@@ -342,5 +334,5 @@ def test_a_replay_judges_a_small_sample_as_its_release_did(later_fields, status)
         rate_hz=30,
         objectives=limits,
     )
-    stored = {name: it for name, it in plan_to_value(plan).items() if name not in later_fields}
-    assert simulate(plan_from_value(stored)).verdicts["availability"].status is status
+    of_0_10 = {**plan_to_value(plan), "doubts_small_samples": True}
+    assert simulate(plan_from_value(of_0_10)).verdicts["availability"].status is Status.VALID

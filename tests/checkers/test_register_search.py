@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from splitbrain import History, Info, Linearizable, Load, Ok, Outcome, catalog, judge
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.generators import simulate
 
 
@@ -20,8 +19,6 @@ def crowded(seed, *, nodes=5, timeouts=0.1, count=1500, **parameters):
         time_limit_s=count / 2000,
         params=parameters,
         functions=frozenset({"read", "write", "cas", "delete"}),
-        contended=True,
-        edition=LOAD_EDITION,
     )
 
     def answer(_invocation, _rng):

@@ -189,19 +189,16 @@ def test_a_long_delay_is_proved_while_the_first_call_still_waits(writing, do):
     assert do("sync")["sync"] == "ok"
 
 
-@pytest.mark.parametrize(("is_older_run", "field"), [(False, "holds_calls"), (True, "ms")])
-def test_only_replays_of_older_runs_measure_a_long_delay(writing, is_older_run, field):
+def test_the_nemesis_does_not_measure_a_long_delay(writing):
     fault = Fault(id="long", kind="disk", start=At(0), params={"shape": "slow", "slow_ms": 210})
     resolved = Disk().resolve(fault, ClusterView(nodes=("n1",), primaries=(), rng=Keyed.of(1)))
-    if is_older_run:
-        del resolved.detail["quick_proof"]
     testbed = Testbed(
         nodes=("n1",), host=writing.host, daemons=writing.daemons, disks=writing.disks
     )
 
     proof = Disk().inject(testbed, resolved).proof
     writing.disks.heal("long")
-    assert proof["n1"][DATA].keys() == {field}
+    assert proof["n1"][DATA].keys() == {"holds_calls"}
 
 
 @pytest.fixture

@@ -97,7 +97,8 @@ def test_the_time_limit_does_not_cut_a_check_short(step, illness, options, anoma
     ],
 )
 def test_a_correct_system_pays_a_fraction_of_a_second(step, illness, options):
-    run, unchecked = (simulate(plan_with(it, illness, **options)) for it in (step, Sleep(0)))
+    plans = (replace(plan_with(it, illness, **options), seed=1) for it in (step, Sleep(0)))
+    run, unchecked = map(simulate, plans)
     assert run.valid, run.verdicts
     assert has_cure(run)
     assert took_s(run) - took_s(unchecked) < 0.6

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from msgspec import structs
-from sickly_store import BOUND_S, sickly_plan
+from sickly_store import BOUND_S, sickly_plan, without_retries
 
 from splitbrain.analysis.controller_pause import NS, overload_note
 from splitbrain.checkers.every_run.recovery import Recovery
@@ -54,7 +54,8 @@ def test_a_node_that_only_reads_has_not_recovered(time_limit_s):
 
 
 def test_without_retries_a_short_load_only_warns_of_such_a_node():
-    assert "at n1" in recovery("one-read-only", time_limit_s=4.0, retries=False).warnings[0]
+    run = simulate(without_retries(sickly_plan("one-read-only", time_limit_s=4.0)))
+    assert "at n1" in run.verdicts["recovery"].warnings[0]
 
 
 def test_a_redirect_is_no_excuse_if_all_nodes_served_before():

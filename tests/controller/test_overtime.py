@@ -66,7 +66,7 @@ def test_a_single_node_that_is_killed_needs_no_overtime():
 
 
 def test_the_load_goes_on_without_faults_until_each_operation_has_succeeded():
-    plan = replace(SHORT, node_count=1, retries=False)  # or the final phase would resume the load
+    plan = replace(SHORT, node_count=1, seed=4)  # its two kills leave no time for a cas
     before, after = simulate(plan), simulate(replace(plan, overtime=True))
     assert "no cas ever succeeded" in before.verdicts["stats"].reasons[0]
     assert after.valid
@@ -117,10 +117,10 @@ def step(pacer: Pacer, now_s: float) -> list[Fault]:
     return added
 
 
-def test_the_wait_for_a_stalled_kind_ends_when_a_daemon_is_down(monkeypatch):
-    monkeypatch.setattr(ServiceWatch, "find_stalled_kind", lambda _: "write")
+def test_the_wait_for_an_untested_kind_ends_when_a_daemon_is_down(monkeypatch):
+    monkeypatch.setattr(ServiceWatch, "find_untested_kind", lambda _: "write")
     down = []
-    pacer = paced((), lambda: 0, awaits_kinds=True, awaits_stalled_kind=True)
+    pacer = paced((), lambda: 0, awaits_kinds=True)
     pacer.has_down_daemon = lambda: bool(down)
     for now_s in (30, 32, 34):
         step(pacer, now_s)
@@ -128,7 +128,7 @@ def test_the_wait_for_a_stalled_kind_ends_when_a_daemon_is_down(monkeypatch):
     down.append("n1")
     step(pacer, 36)
     assert not pacer.should_prolong(36)
-    assert (pacer.overtime_s, pacer.overtime_reason) == (4, "no write had succeeded again")
+    assert (pacer.overtime_s, pacer.overtime_reason) == (4, "no write had succeeded yet")
 
 
 def test_an_episode_waits_for_a_slow_fault_and_the_load_for_the_episode():

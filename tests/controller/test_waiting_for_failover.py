@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from splitbrain.controller.faults.pacer import Pacer
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFailover, AwaitFault, AwaitQuorum, Inject, Scenario
@@ -47,19 +48,18 @@ def test_a_random_fault_stays_and_is_stored_with_its_real_length():
 
 
 @pytest.mark.thorough
-def test_a_correct_system_gets_the_same_faults_as_before():
+def test_a_correct_system_has_no_fault_prolonged(monkeypatch):
     run = simulate(CORRECT)
     assert run.valid
-    assert run.schedule == simulate(replace(CORRECT, retries=False)).schedule
     assert 0 < run.verdicts["recovery"].stats["slowest_failover_s"] < BOUND_S
+    monkeypatch.setattr(Pacer, "awaits_failover", lambda *_, **__: False)
+    assert run.schedule == simulate(CORRECT).schedule
 
 
-@pytest.mark.thorough(after=1)
-@pytest.mark.parametrize(
-    "change", [{"retries": False}, {"schedule": schedule(fault("down", "kill", 2, 3, "leader"))}]
-)
-def test_earlier_plans_and_given_schedules_keep_their_times(change):
-    assert outcome(simulate(replace(BROKEN, **change))) == ([], False)
+@pytest.mark.thorough
+def test_a_given_schedule_keeps_its_times():
+    given = schedule(fault("down", "kill", 2, 3, "leader"))
+    assert outcome(simulate(replace(BROKEN, schedule=given))) == ([], False)
 
 
 @pytest.mark.thorough

@@ -3,13 +3,12 @@
 from dataclasses import replace
 
 import pytest
-from sickly_store import BOUND_S, sickly_plan
+from sickly_store import BOUND_S, sickly_plan, without_retries
 
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.scenario import AwaitFault, AwaitRecovery, Heal, Inject, Scenario, Sleep
 from splitbrain.core.verdict import found_anomalies
 from splitbrain.runs.simulate import simulate
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +44,7 @@ def test_a_fault_that_is_active_at_the_end_is_healed_for_that_wait():
 
 
 def test_a_short_load_without_retries_says_what_it_could_not_judge():
-    run = simulate(sickly_plan("read-only", retries=False))
+    run = simulate(without_retries(sickly_plan("read-only")))
     assert not names(run)
     assert any("no write succeeded" in warning for warning in run.warnings)
 
@@ -91,20 +90,16 @@ def test_missing_data_is_read_again_until_the_bound(workload, loss):
 
     gone = simulate(sickly_plan("amnesia", workload=workload))
     assert loss in names(gone)
-    waited_ns = gone.evidence.history.start_ns[-1] - gone.evidence.phase_start_ns("heal")
+    waited_ns = gone.evidence.history.start_ns[-1] - gone.evidence.phase_start_ns("final")
     assert BOUND_S <= waited_ns / 1e9 < BOUND_S + 1
-
-    stored_earlier = plan_to_value(plan)
-    del stored_earlier["awaits_recovery"]
-    assert loss in names(simulate(plan_from_value(stored_earlier)))
 
 
 @pytest.mark.parametrize("workload", ["register", "set"])
-def test_a_valid_run_is_the_same_without_these_waits(workload):
-    plan = sickly_plan(workload=workload, overtime=True, retries=False)
+def test_a_valid_run_is_not_made_to_wait(workload):
+    plan = sickly_plan(workload=workload, overtime=True)
     run = simulate(plan)
     assert run.valid, run.verdicts
-    assert run.trace_hash == simulate(replace(plan, awaits_recovery=False)).trace_hash
+    assert run.evidence.history.start_ns[-1] - run.evidence.phase_start_ns("final") < BOUND_S * 1e9
 
 
 def test_keys_that_fail_are_read_again_until_the_bound():
@@ -116,7 +111,7 @@ def test_keys_that_fail_are_read_again_until_the_bound():
     slow = simulate(replace(plan, options={"illness": "bad-pages", "for_s": BOUND_S - 0.5}))
     assert (slow.status, slow.warnings) == ("valid", ())
 
-    not_asked = simulate(replace(plan, awaits_recovery=False))
+    not_asked = simulate(without_retries(plan))
     assert not names(not_asked)
     assert any("could not be read" in warning for warning in not_asked.warnings)
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import failing_runs
 import pytest
 from msgspec import structs
-from sickly_store import BOUND_S, sickly_plan
+from sickly_store import BOUND_S, sickly_plan, without_retries
 from timed_runs import fault, ns, op, timed_run
 
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
@@ -190,7 +190,7 @@ def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
 
 
 def test_a_run_that_is_stopped_while_only_reads_work_leaves_that_open():
-    run = simulate(sickly_plan("read-only", time_limit_s=3.0, retries=False))
+    run = simulate(without_retries(sickly_plan("read-only", time_limit_s=3.0)))
     assert run.verdicts["recovery"].valid
     assert "succeeded in its last" in undecided_outage(replace(run, interrupted=True)).reason
     assert undecided_outage(replace(simulate(sickly_plan()), interrupted=True)) is None

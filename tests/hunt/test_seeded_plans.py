@@ -14,6 +14,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.run import DRAWINGS, FOR_FAILOVER, Plan
 from splitbrain.hunt.seeded_plan import vary_plan_by_seed
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
+from splitbrain.runs.preparation.plan import with_two_clients_per_node
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.store.run_directory import plan_from_value, plan_to_value
 from splitbrain.workloads.register import Register
@@ -67,7 +68,12 @@ def test_what_stays_as_it_is_changes_nothing_else() -> None:
             vary_plan_by_seed(BASE, seed),
             vary_plan_by_seed(BASE, seed, ("node_count", "rate_hz")),
         )
-        assert fixed == replace(plan, node_count=BASE.node_count, rate_hz=BASE.rate_hz)
+        # Only the clients follow, since each node gets at least two.
+        drawn = replace(fixed, node_count=plan.node_count, rate_hz=plan.rate_hz)
+        assert with_two_clients_per_node(drawn) == replace(
+            plan, concurrency=max(plan.concurrency, 2 * BASE.node_count)
+        )
+        assert (fixed.node_count, fixed.rate_hz) == (BASE.node_count, BASE.rate_hz)
         given_more = replace(BASE, options={**BASE.options, "retry": False})
         expected = replace(plan, options={**plan.options, "retry": False})
         assert vary_plan_by_seed(given_more, seed) == expected

@@ -97,14 +97,13 @@ def test_a_nemesis_that_draws_badly_is_named():
         draw_kinds_in_turns([Odd()], 1, DrawContext(nodes=NODES, time_limit_s=60.0))
 
 
-@pytest.mark.parametrize("is_new_plan", [True, False])
-def test_a_fault_that_waits_only_for_a_condition_waits_in_its_stretch(is_new_plan):
+def test_a_fault_that_waits_only_for_a_condition_waits_in_its_stretch():
     class Watching(Waiting):
         def draw(self, rng, shape):
             return [Fault(id="a", kind="waiting", start=When(Condition("log", "x"), 1.0))]
 
-    context = DrawContext(nodes=NODES, time_limit_s=60.0, moves_conditions=is_new_plan)
+    context = DrawContext(nodes=NODES, time_limit_s=60.0)
     schedule = draw_kinds_in_turns([Watching()], 1, context)
-    assert [fault.start.earliest_s for fault in schedule] == [0, 30 if is_new_plan else 0]
+    assert [fault.start.earliest_s for fault in schedule] == [0, 30]
     assert Schedule.from_value(schedule.to_value()) == schedule
-    assert ("from_s" in str(schedule.to_value())) is is_new_plan
+    assert "from_s" in str(schedule.to_value())

@@ -10,7 +10,6 @@ from recovery.deployed_store import LAYOUTS, WITH_BALANCER, WITH_LEADERS, find_s
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.operation import BUILT_IN
 from splitbrain.core.run import Plan, RunResult
-from splitbrain.core.workload import LOAD_EDITION
 
 KINDS = {
     "register": ("write", "read", "cas"),
@@ -91,8 +90,6 @@ class Case:
             rate_hz=self.rate_hz,
             operation_timeout_s=0.25,
             schedule=Schedule((kill,)),
-            contended=True,
-            load_edition=LOAD_EDITION,
         )
 
     def _name_workload(self) -> str:

@@ -12,7 +12,7 @@ from splitbrain import Ok, Replica, System
 
 
 def make_plan(store, workload, options=None, **changes):
-    plan = plan_for(store, workload, options, load_edition=4, **changes)
+    plan = plan_for(store, workload, options, **changes)
     return replace(plan, system=f"{__file__}:{store}")
 
 

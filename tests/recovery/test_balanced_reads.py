@@ -1,7 +1,5 @@
 """Behind a load balancer, keys are read until each server has answered."""
 
-from dataclasses import replace
-
 import pytest
 from recovery.late_stores import make_plan
 
@@ -53,15 +51,11 @@ def test_servers_are_known_even_if_the_whole_load_ran_under_a_fault():
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(("before", "routes"), [("1", "2"), ("23", "13")])
 def test_a_failover_may_change_who_answers(before, routes):
-    run = run_store(before=before, routes=routes)
+    # Only a fault event separates two pools, so n1 returns, and the routes change, after the load.
+    lasting = Fault(id="kill", kind="kill", start=At(1.5), target=["n1"])
+    run = run_store(faults=(lasting,), before=before, routes=routes)
     assert run.verdicts["recovery"].valid
     assert run.verdicts["eventual"].valid
-
-
-@pytest.mark.thorough
-def test_an_older_plan_replays_without_these_reads():
-    plan = make_plan("BalancedStore", "register", {"routes": "12"}, schedule=Schedule((KILL,)))
-    assert simulate(replace(plan, load_edition=3)).valid
 
 
 @pytest.mark.thorough

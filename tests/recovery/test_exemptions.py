@@ -13,7 +13,6 @@ from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.meanings import declaration_facts
 from splitbrain.core.operation import Function
 from splitbrain.core.run import Plan
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist
@@ -30,7 +29,7 @@ KILL = Schedule((Fault(id="kill", kind="kill", start=At(3), duration_s=1, target
 
 def simulate_recovery(store, workload, options=None, **changes):
     changes = {"schedule": KILL, "time_limit_s": 5.0, **changes}
-    plan = plan_for(store, workload, options, contended=True, load_edition=LOAD_EDITION, **changes)
+    plan = plan_for(store, workload, options, **changes)
     plan = replace(plan, system=f"{exempt_stores.__file__}:{store}")
     if not workload.islower():
         plan = replace(plan, workload=f"{exempt_stores.__file__}:{workload}")

@@ -8,7 +8,6 @@ from recovery.defective_store import BOUND_S
 
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Inject, Scenario, Sleep
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.schedules import fault, schedule
 from splitbrain.verdicts.undecided import undecided_outage
@@ -29,7 +28,6 @@ def run_store(behaviour, symptom, workload, faults):
         workload=workload,
         parameters=PARAMETERS[workload],
         cluster="sim",
-        load_edition=LOAD_EDITION,
         nemeses=("kill",),
         node_count=3,
         concurrency=6,

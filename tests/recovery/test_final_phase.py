@@ -6,7 +6,7 @@ from itertools import product
 import pytest
 from recovery.defective_store import BOUND_S, NODES
 from recovery.order_store import CUT, ONE_DOWN, plan_for
-from sickly_store import sickly_plan
+from sickly_store import sickly_plan, without_retries
 
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.controller.final.sample_search import SIZE
@@ -109,8 +109,9 @@ def test_nothing_is_written_while_a_key_is_unread_even_if_that_proves_nothing(mo
 
 @pytest.mark.parametrize("workload", [*BUILT_IN, "OrdersWithJudgedRetries"])
 def test_retried_writes_are_read_again(workload):
-    assert run_of("DropsWrites", workload, **ONE_NODE).status == "invalid"
-    assert not names(run_of("DropsWrites", workload, retries=False, **ONE_NODE))
+    run = run_of("DropsWrites", workload, **ONE_NODE)
+    assert run.status == "invalid"
+    assert not names(simulate(without_retries(run.plan)))
 
 
 def test_final_reads_that_run_out_of_time_leave_the_run_unknown(monkeypatch):
@@ -298,7 +299,7 @@ def test_a_finding_that_only_retries_show_can_be_shrunk(store, anomaly, tmp_path
 
 
 def test_a_run_from_before_the_retries_keeps_its_status(tmp_path, monkeypatch):
-    plan = sickly_plan("one-redirects", time_limit_s=6.0, retries=False)
+    plan = without_retries(sickly_plan("one-redirects", time_limit_s=6.0))
     with monkeypatch.context() as patch:  # 0.7.0 excused a node that named a leader
         patch.setattr(Recovery, "judge", lambda *_: valid())
         path = execute(plan, store=tmp_path, monitor=NullMonitor()).path

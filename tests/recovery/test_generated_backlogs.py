@@ -14,7 +14,6 @@ from scaling import scaled
 
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 
 pytestmark = TIME_LIMIT
@@ -41,7 +40,7 @@ class BacklogCase:
     def run(self) -> RunResult:
         store = "ReportedShapedBacklog" if self.report else "ShapedBacklog"
         plan = replace(
-            plan_for("Backlog", "Orders", contended=True, load_edition=LOAD_EDITION),
+            plan_for("Backlog", "Orders"),
             system=f"{backlog_store.__file__}:{store}",
             options={
                 "amount": self.bounds * BOUND_S,

@@ -15,7 +15,6 @@ from splitbrain.controller.final.sample_search import SIZE
 from splitbrain.controller.final.sampler import Sampler
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.verdict import valid
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.pytest_plugin.results import Checked
 from splitbrain.report.checker_text import list_checker_marks
 from splitbrain.report.glyphs import UNICODE
@@ -41,7 +40,7 @@ def list_operations(run, phase, next_phase):
 
 def run_beyond_cut(store, workload="set", amount=0.0, **changes):
     """Return a run whose load goes on for a second after its fault."""
-    changes = {"time_limit_s": 4.0, "schedule": BRIEF_CUT, "load_edition": LOAD_EDITION, **changes}
+    changes = {"time_limit_s": 4.0, "schedule": BRIEF_CUT, **changes}
     return simulate(plan_of(store, workload, amount, **changes))
 
 
@@ -72,9 +71,8 @@ def test_a_load_that_ends_well_does_not_go_on():
     assert run.evidence.facts["last_sample_ns"]
 
 
-@pytest.mark.parametrize("changes", [{"schedule": CUT}, {"load_edition": 5}], ids=["loss", "old"])
-def test_the_reads_come_first_if_the_load_could_hide_a_loss_or_its_plan_is_older(changes):
-    run = run_beyond_cut("Healthy", **changes)
+def test_the_reads_come_first_if_the_load_could_hide_a_loss():
+    run = run_beyond_cut("Healthy", schedule=CUT)
     assert run.evidence.phase_start_ns("recover") is None
     assert len(list_operations(run, "retry", "collect")) > SIZE
 
@@ -143,7 +141,7 @@ def test_a_dead_key_is_named_even_if_the_whole_sample_was_on_it():
 @pytest.mark.thorough
 @pytest.mark.parametrize("is_locked", [True, False])
 def test_the_key_that_was_being_written_when_a_fault_struck_is_tried(is_locked):
-    plan = plan_of("LocksLastRow", "set", float(is_locked), load_edition=LOAD_EDITION)
+    plan = plan_of("LocksLastRow", "set", float(is_locked))
     kill = Fault(id="kill", kind="kill", start=At(2), duration_s=1, target=["n1"])
     workload = f"{hurried_stores.__file__}:Rows"
     run = simulate(replace(plan, workload=workload, schedule=Schedule((kill,)), time_limit_s=5.0))

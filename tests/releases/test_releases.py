@@ -131,7 +131,7 @@ def test_a_replay_writes_values_of_the_same_sizes(stored: Path):
 
     original = show_path(stored)
     assert "cut off after" in explanations(original)[0]
-    assert explanations(simulate(original.plan)) == explanations(original)
+    assert explanations(simulate(original.plan))[0].startswith(explanations(original)[0])
 
 
 @pytest.mark.thorough

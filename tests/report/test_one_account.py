@@ -111,7 +111,7 @@ def test_a_slow_injection_is_drawn_differently(samples, stale):
     )
     slow = replace(stale, evidence=replace(stale.evidence, faults=faults))
     assert "····" not in shown(samples, stale)
-    assert re.search("cut-leader .*·░", shown(samples, slow))
+    assert re.search("cut-leader .*·≈?░", shown(samples, slow))
     assert 'class="injecting"' in page(slow)
     assert 'class="injecting"' not in page(stale)
 

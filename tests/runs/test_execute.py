@@ -81,7 +81,8 @@ def test_a_run_goes_through_its_phases_and_is_valid(memory: ModuleType, tmp_path
     result = carry_out(PLAN, tmp_path)
     assert result.failure is None
     assert result.status is Status.VALID, {k: v.reasons for k, v in result.verdicts.items()}
-    assert phases(result) == PHASES
+    # The load goes on in "recover" only if it has written enough since the last fault.
+    assert phases(result) in (PHASES, [*PHASES[:5], "recover", *PHASES[5:]])
     assert set(result.verdicts) == {"linearizable", "stats", "faults", "recovery", "logs"}
     assert (tmp_path / "latest").resolve() == result.path
     assert {file.name for file in result.path.iterdir()} >= {

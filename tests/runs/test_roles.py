@@ -151,7 +151,6 @@ def test_built_in_roles_need_no_daemons_and_clients_find_them_by_role() -> None:
         ({}, ("n1",), False),
         ({"options": {"port": 80, "by_node": True}}, ("n3",), False),
         ({"options": {"by_node": True}}, ("n2", "n3"), True),  # the port may just be undeclared
-        ({"other_fields": {"load_edition": 2}}, ("n2", "n3"), False),
     ],
 )
 def test_clients_avoid_nodes_without_a_port(given, nodes, warns) -> None:

@@ -156,7 +156,7 @@ def test_old_data_is_left_alone_and_read_after_each_step(homes, tmp_path):
     server = forgetful / "bin/released"
     server.write_text(server.read_text().replace("values.json", "other.json"))
     plan = make_plan("FromHome", homes, node_count=1, upgrade_to=Build(home=str(forgetful)))
-    plan = replace(plan, rate_hz=100, concurrency=4, time_limit_s=0.1, load_edition=4)
+    plan = replace(plan, rate_hz=100, concurrency=4, time_limit_s=0.1)
     result = execute(with_upgrade_path(plan), store=tmp_path / "store", monitor=NullMonitor())
 
     upgrade, rollback, _ = fault_lives(result.evidence.faults)

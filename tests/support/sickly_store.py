@@ -6,8 +6,9 @@ from dataclasses import replace
 from splitbrain.core.client import Answer, Fail, Info, Ok, Request
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.replica import Replica
-from splitbrain.core.run import Plan
+from splitbrain.core.run import Plan, planned_of
 from splitbrain.core.simulated import Booted, OnlySimulated, RequestedBytes, Step
+from splitbrain.runs.simulate import simulate
 
 BOUND_S = 3.0
 
@@ -28,6 +29,17 @@ def sickly_plan(illness="none", for_s=1000.0, **changes) -> Plan:
         options={"illness": illness, "for_s": for_s},
     )
     return replace(plan, **changes)
+
+
+def without_retries(plan: Plan) -> Plan:
+    """Return a plan with the fixed operations of this one's load and final reads, as if shrunk."""
+    planned = planned_of(simulate(plan).evidence, plan.concurrency)
+    kept = (
+        operation
+        for operation in planned
+        if operation.phase != "retry" and operation.at_ns < plan.time_limit_s * 1e9
+    )
+    return replace(plan, operations=tuple(kept))
 
 
 class SicklyStore(OnlySimulated):

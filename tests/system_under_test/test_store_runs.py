@@ -74,7 +74,9 @@ BARE = {"read_repair": False, "hinted_handoff": False, "anti_entropy_ms": None}
     ],
 )
 def test_weaker_configurations_are_not_accused(workload: str, more: dict[str, Any]) -> None:
-    result = clean(workload=workload, options={**BARE, **more}, nemeses=("partition", "kill"))
+    # With this seed, no later write mends one of the keys that a replica has missed.
+    options = {**BARE, **more}
+    result = clean(workload=workload, options=options, nemeses=("partition", "kill"), seed=4)
     assert result.evidence.facts["mends"] is False
     if not more:  # and that it does promise less, the run shows
         assert "which is no error" in result.verdicts["convergence"].reasons[0]

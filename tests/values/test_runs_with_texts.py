@@ -28,7 +28,6 @@ PLAN = Plan(
     concurrency=2,
     time_limit_s=30.0,
     rate_hz=5000.0,
-    load_edition=2,
     seed=1,
 )
 
@@ -116,15 +115,13 @@ def test_a_limit_comes_only_from_the_user_or_with_our_own_clients(name, limit):
     assert catalog.system(f"{OWN}:{name}", {}, seed=0).max_value_bytes == limit
 
 
-def test_former_loads_and_undeclared_workloads_keep_integers():
+def test_the_option_and_undeclared_workloads_keep_integers():
     def has_texts(plan):
         return prepare(plan).experiment.vocabulary.has_texts
 
     new = PlanOptions(cluster="sim", nemeses=())
-    stored = Plan(system="raft", workload="register", cluster="sim")
     assert has_texts(make_plan(new))
-    assert not has_texts(make_plan(PlanOptions(cluster="sim"), stored))
-    assert not has_texts(make_plan(replace(new, other_fields={"load_edition": 1})))
+    assert not has_texts(make_plan(replace(new, other_fields={"integer_values": True})))
     assert not has_texts(make_plan(replace(new, workload=f"{OWN}:OwnRegister")))
     assert has_texts(make_plan(replace(new, workload=f"{OWN}:DeclaredRegister")))
 

@@ -84,7 +84,7 @@ def test_a_short_run_has_sizes_of_each_kind(seed):
 
 
 def test_a_seed_keeps_its_sizes():
-    """Stored runs do not keep their texts. Other sizes need another edition of the load."""
+    """Stored runs do not keep their texts. Other sizes would change their replays."""
     assert sum(drawn(Sizes(settings()), 1000)) == 7_837_385
 
 

@@ -22,7 +22,6 @@ from splitbrain.generators import simulate
 from splitbrain.hunt.seeded_plan import vary_plan_by_seed
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.simulate import simulate as simulate_run
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 RACING = [
     name
@@ -40,9 +39,7 @@ def keys_of(operation: Any) -> set[Any]:
 def instant_history(name: str, *, nodes: int, seed: int, **load: Any) -> History:
     """Return what a workload does to a system that answers within a microsecond."""
     names = tuple(f"n{number}" for number in range(nodes))
-    main = catalog.workload(name).main(
-        Load(seed=seed, nodes=names, concurrency=10, contended=True, **load)
-    )
+    main = catalog.workload(name).main(Load(seed=seed, nodes=names, concurrency=10, **load))
     done = simulate(main, workers=10).operations
     return History.of(replace(one, node=names[one.process % nodes]) for one in done)
 
@@ -144,11 +141,8 @@ def test_a_default_load_without_overlaps_is_unknown(monkeypatch: pytest.MonkeyPa
     assert NO_OVERLAP in result.verdicts["stats"].reasons[0]
 
 
-def test_a_plan_of_an_earlier_release_keeps_its_load_and_verdict():
-    stored = plan_to_value(short_plan(node_count=1))
-    del stored["contended"]
-    replayed = make_plan(PlanOptions(cluster="sim"), base=plan_from_value(stored))
-    result = simulate_run(replayed)
+def test_a_plan_without_contention_needs_no_overlap():
+    result = simulate_run(replace(short_plan(node_count=1), contended=False))
     assert result.valid
     assert not result.warnings
     assert result.verdicts["stats"].stats["overlapping_operations"] == 0
@@ -169,7 +163,7 @@ def test_every_node_has_two_clients_unless_their_number_is_given():
 )
 def test_a_key_has_few_enough_clients_to_be_checked(nodes: int, workers: int, widest: int):
     names = tuple(map(str, range(nodes)))
-    load = Load(seed=1, nodes=names, concurrency=workers, time_limit_s=0.1, contended=True)
+    load = Load(seed=1, nodes=names, concurrency=workers, time_limit_s=0.1)
     clients: dict[Any, set[int]] = {}
     for one in simulate(catalog.workload("register").main(load), workers=workers).operations:
         clients.setdefault(one.key, set()).add(one.process)

@@ -11,7 +11,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import Phase
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.workload import LOAD_EDITION, Load
+from splitbrain.core.workload import Load
 
 NODES = ("n1", "n2")
 SECOND = 10**9
@@ -94,9 +94,7 @@ def draw_evidence(rng: Random, change: str) -> Evidence:
 def is_invalid(name: str, level: str, evidence: Evidence) -> bool:
     workload = catalog.workload(name)
     params = {workload.level_parameter: level}
-    load = Load(
-        seed=1, nodes=NODES, concurrency=4, time_limit_s=1, params=params, edition=LOAD_EDITION
-    )
+    load = Load(seed=1, nodes=NODES, concurrency=4, time_limit_s=1, params=params)
     checkers = [checker for checker in workload.checkers(load) if checker.name != "stats"]
     return any(checker.check(evidence).anomalies for checker in checkers)
 

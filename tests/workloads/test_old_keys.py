@@ -13,7 +13,7 @@ from splitbrain.core.client import Info, Ok
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
-from splitbrain.core.workload import LOAD_EDITION, Load
+from splitbrain.core.workload import Load
 from splitbrain.generators import simulate
 from splitbrain.generators.old_keys import QUEUE_LENGTH, OldKeys
 from splitbrain.runs.preparation.prepare import prepare
@@ -30,7 +30,7 @@ SHORT_LIVES = {
     "causal-chains": "ops_per_ring",
     "long-fork": "reads",
 }
-LOAD = Load(seed=1, nodes=("n1",), concurrency=1, time_limit_s=1, rate_hz=800, edition=LOAD_EDITION)
+LOAD = Load(seed=1, nodes=("n1",), concurrency=1, time_limit_s=1, rate_hz=800)
 
 
 def operations(name: str, load: Load = LOAD, **options: Any) -> Sequence[Operation]:
@@ -50,10 +50,8 @@ def rests(done: Sequence[Any]) -> list[tuple[int, Operation]]:
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("name", SHORT_LIVES)
-def test_only_the_present_edition_returns_to_old_keys(name: str):
+def test_a_load_returns_to_old_keys(name: str):
     assert max(rest for rest, _ in rests(operations(name))) > 150
-    former = replace(LOAD, edition=1, time_limit_s=0.4)
-    assert max(rest for rest, _ in rests(operations(name, former))) < 30
 
 
 @pytest.mark.parametrize("name", ["register", "deletions"])
@@ -104,13 +102,12 @@ def test_few_keys_rest_and_they_have_all_ages():
     ("changes", "deletes"),
     [
         ({}, True),
-        ({"load_edition": 1}, False),
         ({"parameters": {"consistency": "sequential"}}, False),
         ({"checkers": ("regular",)}, False),
     ],
 )
 def test_registers_are_deleted_only_if_every_checker_can_judge_that(changes: Any, deletes: bool):
-    plan = Plan(system="raft", workload="register", cluster="sim", load_edition=LOAD_EDITION)
+    plan = Plan(system="raft", workload="register", cluster="sim")
     experiment = prepare(replace(plan, **changes)).experiment
     assert ("delete" in experiment.vocabulary) is deletes
     assert ("delete" in (experiment.load.functions or ())) is deletes

@@ -8,8 +8,9 @@ import pytest
 from splitbrain.core.operation import QUEUE, REGISTER
 from splitbrain.core.run import Plan, planned_of
 from splitbrain.runs.simulate import simulate
-from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE
+from splitbrain.workloads.keyed import gets_short_turns
 from splitbrain.workloads.readers import choose_worker_timeouts, reader_count
+from splitbrain.workloads.register import Register
 
 PLAN = Plan(
     system="raft",
@@ -31,7 +32,8 @@ def test_each_node_has_a_reader_a_patient_client_and_an_ordinary_one() -> None:
 
 
 @pytest.mark.thorough
-def test_readers_follow_the_writers_and_all_keys_are_read_everywhere_in_the_end() -> None:
+def test_readers_follow_the_writers_and_all_keys_are_read_everywhere_in_the_end(monkeypatch):
+    monkeypatch.setattr(Register, "read_everywhere", 20)
     result = simulate(replace(PLAN, parameters={"ops_per_key": 4}))
     assert result.valid
     done = planned_of(result.evidence, PLAN.concurrency)
@@ -43,6 +45,8 @@ def test_readers_follow_the_writers_and_all_keys_are_read_everywhere_in_the_end(
             assert item.f == "read"
             ages.append(max(used) - item.key)
     assert sorted(ages)[len(ages) // 2] < 20 < max(ages)
-    assert sum(count == 4 for count in used.values()) >= len(used) - 2 > KEYS_READ_AT_EVERY_NODE
+    # The readers take nothing from a key's first turn, which is three operations if it is short.
+    complete = sum(count >= (3 if gets_short_turns(key) else 4) for key, count in used.items())
+    assert complete >= len(used) - 2 > Register.read_everywhere
     final = {(item.key, item.worker % 3) for item in done if item.phase == "final"}
     assert len(final) == 3 * len(used)

@@ -19,6 +19,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.workload import Load
 from splitbrain.generators import Ending, Simulated, simulate
 from splitbrain.workloads.final_reads import FINAL_TRIES
+from splitbrain.workloads.keyed import gets_short_turns
 from splitbrain.workloads.register import Register
 
 LOAD = Load(
@@ -124,12 +125,19 @@ def test_some_compare_and_sets_match_and_some_are_refused():
         assert op.argument[0] is not None
 
 
+def full_turns(done: Simulated, length: int, concurrent_keys: int) -> list[list[Any]]:
+    """Return the first turn of each key that had a full one, and check how long those are."""
+    keys = by_key(done)
+    full = [keys[key] for key in sorted(keys) if not gets_short_turns(key)][:-concurrent_keys]
+    assert min(map(len, full)) == length  # of the keys that never returned
+    return [ops[:length] for ops in full]
+
+
 @pytest.mark.thorough
-def test_a_key_is_used_by_one_group_with_a_worker_at_every_node():
-    keys = by_key(usual_run())
-    used = {frozenset(op.process % 10 for op in ops) for ops in keys.values() if len(ops) > 90}
-    assert used == {frozenset(range(5)), frozenset(range(5, 10))}
-    assert all(len(ops) <= 100 for ops in keys.values())
+def test_a_key_is_used_by_one_group_with_two_workers_at_every_node():
+    turns = full_turns(run(replace(LOAD, concurrency=20)), 100, 2)
+    used = {frozenset(op.process % 20 for op in turn) for turn in turns}
+    assert used == {frozenset(range(10)), frozenset(range(10, 20))}
 
 
 @pytest.mark.thorough
@@ -153,12 +161,11 @@ def test_any_concurrency_works(concurrency: int):
 def test_parameters_are_applied():
     params = {"ops_per_key": 20, "concurrent_keys": 5, "reads": 1, "writes": 1, "cas": 0}
     done = run(replace(LOAD, params=params))
-    counts = Counter(op.f for op in done.operations)
-    assert counts["cas"] == 0
-    assert abs(counts["read"] - counts["write"]) < 5 * len(done.operations) ** 0.5
-    keys = by_key(done)
-    assert max(map(len, keys.values())) == 20
-    assert {len({op.process for op in ops}) for ops in keys.values()} <= {1, 2}
+    assert "cas" not in {op.f for op in done.operations}
+    turns = full_turns(done, 20, 5)
+    counts = Counter(op.f for turn in turns for op in turn)
+    assert abs(counts["read"] - counts["write"]) < 5 * counts.total() ** 0.5
+    assert {len({op.process for op in turn}) for turn in turns} <= {1, 2}
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,6 @@ PLAN = Plan(
     concurrency=2,
     time_limit_s=30.0,
     rate_hz=5000.0,
-    load_edition=2,
     seed=1,
 )
 

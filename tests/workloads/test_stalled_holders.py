@@ -134,12 +134,8 @@ def test_hunts_stall_unless_the_user_says_otherwise():
     )
 
 
-def test_plans_of_earlier_releases_are_judged_as_before():
+def test_locks_are_judged_as_fenced_by_default():
     assert prepare(plan_of("etcd")).experiment.facts["guarantee"]["level"] == "fenced"
-    assert (
-        "guarantee"
-        not in prepare(plan_of("etcd", other_fields={"load_edition": 2})).experiment.facts
-    )
 
 
 class LikeRedis(System):

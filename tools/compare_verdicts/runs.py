@@ -9,7 +9,6 @@ from compare_verdicts.judgement import Judgement, summarize
 from splitbrain import catalog
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.runs.simulate import simulate
 from splitbrain.store.result_file import result_to_value
 
@@ -56,8 +55,6 @@ class ReferenceRun:
             seed=self.seed,
             cluster="sim",
             node_count=5,
-            contended=True,
-            load_edition=LOAD_EDITION,
             time_limit_s=8.0,
             interval_s=2.5,
             rate_hz=30.0,
@@ -89,8 +86,6 @@ class StoreRun:
             cluster="sim",
             node_count=3,
             concurrency=6,
-            contended=True,
-            load_edition=LOAD_EDITION,
             time_limit_s=3.5,
             rate_hz=60.0,
             operation_timeout_s=0.25,

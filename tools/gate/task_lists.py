@@ -23,7 +23,6 @@ from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan
 from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.value import Value
-from splitbrain.core.workload import LOAD_EDITION
 from splitbrain.gate.task import Kind, Task
 from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
 
@@ -33,8 +32,6 @@ LOAD = Plan(
     workload="",
     cluster=SIM,
     node_count=5,
-    contended=True,
-    load_edition=LOAD_EDITION,
     time_limit_s=8.0,
     interval_s=2.5,
     rate_hz=30.0,

@@ -66,8 +66,7 @@ class SimHosts:
         return None
 
     def cut_power(self, nodes: Sequence[str]) -> Value:
-        if self.network.cannot_silence() is None:
-            self.network.silence(_WITHOUT_POWER, nodes)
+        self.network.silence(_WITHOUT_POWER, nodes)
         for node in nodes:
             self.nodes[node].crash()
         self.network.heal(_WITHOUT_POWER)

@@ -78,10 +78,6 @@ class SimNetwork(Network):
     recorder: Recorder
     unreliable: bool = False
     """Whether the swarm affects messages by more than latency."""
-    is_exact: bool = True
-    """False for plans from before the edition `EXACT_FAULTS`, which must replay unchanged."""
-    can_silence: bool = True
-    """False for plans from before the edition `SILENT_FAULTS`."""
     _silent_nodes: dict[str, Sequence[str]] = field(default_factory=dict)
     """By layer, the nodes that neither close nor refuse the connections of clients."""
     _links: dict[tuple[str, str], _Link] = field(default_factory=dict)
@@ -214,7 +210,7 @@ class SimNetwork(Network):
             elif _happens(fault.duplicate, rng, number=3):
                 duplicated = True
 
-            delay_ns += _draw_fault_delay_ns(fault, rng, is_exact=self.is_exact)
+            delay_ns += _draw_fault_delay_ns(fault, rng)
             if fault.rate_kbit:
                 # One kbit/s is one bit per millisecond, and `MS` is a millisecond in nanoseconds.
                 transmission_ns = int(size * 8 * MS / fault.rate_kbit)
@@ -231,7 +227,7 @@ class SimNetwork(Network):
         return {victim: list[Value](sorted(peers)) for victim, peers in sorted(grudge.items())}
 
     def cannot_silence(self) -> str | None:
-        return None if self.can_silence else "this --load-edition is too old to silence a node"
+        return None
 
     def silence(self, layer: str, nodes: Sequence[str], *, through_reboot: bool = False) -> None:
         del through_reboot  # a simulated reboot takes no time
@@ -267,7 +263,7 @@ class SimNetwork(Network):
     def take_reach(self, layer: str) -> Reach | None:
         """Return how many messages a healed layer has affected."""
         met = self._met.pop(layer, None)
-        if met is None or not self.is_exact:
+        if met is None:
             return None
         return Reach(met=met, counted="message between nodes")
 
@@ -295,7 +291,7 @@ def _happens(probability: float, rng: Keyed, *, number: int) -> bool:
     return rng.bits(number) * _UNIT_64 < probability
 
 
-def _draw_fault_delay_ns(fault: PacketFault, rng: Keyed, *, is_exact: bool) -> int:
+def _draw_fault_delay_ns(fault: PacketFault, rng: Keyed) -> int:
     """Draw the delay that a packet fault adds to one message."""
     delay_ms = fault.delay_ms
     jitter_ms = fault.jitter_ms
@@ -304,11 +300,8 @@ def _draw_fault_delay_ns(fault: PacketFault, rng: Keyed, *, is_exact: bool) -> i
         second_draw = rng.uniform(0.0, 1.0, number=11)
         if fault.distribution == "uniform":
             delay_ms += jitter_ms * (2 * second_draw - 1)
-        elif fault.distribution == "pareto" and is_exact:
-            delay_ms += jitter_ms * pareto_spread(first_draw)
         elif fault.distribution == "pareto":
-            # Earlier editions only add to the delay, so that its mean is too high.
-            delay_ms += jitter_ms * (min(first_draw ** (-1 / 3), 10.0) - 1)
+            delay_ms += jitter_ms * pareto_spread(first_draw)
         else:
             # A normal distribution, by the Box-Muller transform.
             delay_ms += (

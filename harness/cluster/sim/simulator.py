@@ -29,7 +29,6 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import Booted, ClockReading, Simulated
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
-from splitbrain.core.workload import EXACT_FAULTS, LOAD_EDITION, SILENT_FAULTS
 
 START_LIMIT_NS = 30_000_000_000
 TRACEBACK = "Traceback (most recent call last):"
@@ -80,9 +79,7 @@ class Simulator(Cluster):
     def now_ns(self) -> int:
         return self._time.now_ns
 
-    def deploy(
-        self, system: Simulated, seed: int, edition: int = LOAD_EDITION
-    ) -> Mapping[str, Sequence[DaemonSpec]]:
+    def deploy(self, system: Simulated, seed: int) -> Mapping[str, Sequence[DaemonSpec]]:
         """Deploy a system into the world that this seed draws."""
         swarm = self._swarm = draw_swarm(seed) if self._has_swarm else CALM
         self._rng = Keyed.of(seed, "sim")
@@ -102,8 +99,6 @@ class Simulator(Cluster):
             ordered=system.ordered_links,
             takers=takers,
             recorder=recorder,
-            is_exact=edition >= EXACT_FAULTS,
-            can_silence=edition >= SILENT_FAULTS,
         )
         self._calls = SimCalls(
             time=self._time,

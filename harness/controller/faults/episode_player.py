@@ -10,8 +10,7 @@ little. Then *spare* episodes follow: one for each kind of fault that never took
 
 After the run, the checkers `stats` and `faults` require that enough operations succeeded and enough
 faults took hold. The player estimates these counts during the run, and in doubt plays another
-episode. Do not change how it counts: the same seed would then get other faults than in earlier
-releases.
+episode.
 
 Methods that return `Waiting` are generators. They yield whenever they have to wait, and check their
 condition again when they are resumed.

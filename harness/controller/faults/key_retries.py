@@ -28,7 +28,6 @@ from splitbrain.core.quorum import Quorum
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step, Wrapper
 from splitbrain.generators.limits import TimeLimit
-from splitbrain.service import legacy
 from splitbrain.service.absences import AbsenceWatch
 from splitbrain.service.key_failover import Attempt, KeyFailover
 from splitbrain.service.kinds import list_outage_outcomes
@@ -45,7 +44,7 @@ def add_key_retries(
 
     events: the scheduler's list, which grows during the load.
     """
-    if experiment.has_users_workload or legacy.skips_key_retries(experiment.plan):
+    if experiment.has_users_workload or experiment.plan.operations is not None:
         return generator
 
     quorum = Quorum.of(experiment.facts)

@@ -111,18 +111,13 @@ class Pacer:
             outage_proof_s=self.outage_proof_s,
         )
 
-    def set_player(
-        self, player: Player, *, awaits_kinds: bool = False, awaits_stalled_kind: bool = False
-    ) -> None:
+    def set_player(self, player: Player, *, awaits_kinds: bool = False) -> None:
         """Set the player.
 
         awaits_kinds: prolong a load in which a kind of operation has not succeeded yet. This is
             for players that do not call `await_recovery`.
-        awaits_stalled_kind: also prolong a load at whose end one kind fails while others work.
-            Only old stored plans need this: newer runs retry such a kind in the final phase.
         """
         self._awaits_kinds = awaits_kinds
-        self._awaits_stalled_kind = awaits_stalled_kind
         self._player = player
         self._current_wait = player.play()
         self._latest_end_s = player.latest_end_s()
@@ -186,8 +181,6 @@ class Pacer:
         self._latest_end_s = now_s
 
     def _describe_missing_kind(self) -> str | None:
-        if self._awaits_stalled_kind and (kind := self.service.find_stalled_kind()):
-            return f"no {kind} had succeeded again"
         if kind := self.service.find_untested_kind():
             return f"no {kind} had succeeded yet"
         return None

@@ -29,8 +29,7 @@ be missing, because a new write could hide a loss.
 
 A *retry* sends a kind of operation again, writes included, to see whether it works; a *probe* says
 which kind, and where. A *sweep* repeats the reads of a round until each server behind a load
-balancer has answered. The functions of `legacy` are true for stored plans of earlier releases,
-which must replay without the steps that were added since.
+balancer has answered.
 
 Two deadlines limit the loop, each of one recovery bound:
 
@@ -71,7 +70,6 @@ from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
 from splitbrain.generators.replay import replay
 from splitbrain.plugins.role_systems import reports_settling
-from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist, Item
 from splitbrain.service.model import Service
 from splitbrain.service.node_events import NodeEvents
@@ -149,14 +147,13 @@ class FinalPhase:
         self._backlog = Progress(patience_s=self._bound_s, advanced_s=self.healed_s)
         """Follows the system's signs of work. The backlog *is draining*, and missing data may still
         arrive, until one recovery bound after the last of them."""
-        uses_system_clients = experiment.workload_with_clients is None
-        self._tests_recovery = uses_system_clients and not legacy.skips_recovery(plan)
+        self._tests_recovery = experiment.workload_with_clients is None
         """False if the run only reads the data, as with a workload that brings its own clients."""
 
         # What a round leaves for later ones.
         self._sweep: ServerSweep | None = None
         """The sweep for the last round of reads; None if there is none to finish."""
-        self._reads_each_server = not legacy.ignores_balancers(plan)
+        self._reads_each_server = plan.operations is None
         self._is_data_late = False
         """Whether data was missing at the last check, and still had time to arrive."""
         self._postpones_writes = False
@@ -317,8 +314,7 @@ class FinalPhase:
         While a node is still expected back, the prober chooses only reads, since a write could hide
         what that node has lost.
         """
-        if not legacy.retries_only_reads(service.evidence):
-            self._postpones_writes = self._prober.first_writing_round is None
+        self._postpones_writes = self._prober.first_writing_round is None
         self._announce_wait(_ALL_OPERATIONS)
         are_probes_new = (
             self._prober.rounds < (self._prober.first_writing_round or 0) + QUICK_ROUNDS
@@ -410,8 +406,7 @@ class FinalPhase:
             is_simulated = self._experiment.cluster.cluster_kind.is_simulated
             return not is_simulated and not self._reader.has_repeated
 
-        if not legacy.ignores_backlogs(self._experiment.plan):
-            self._note_progress(missing, service)
+        self._note_progress(missing, service)
         read_s = self._reader.last_repeat_s
         if not self._backlog.is_draining(read_s):
             return False
@@ -476,7 +471,7 @@ class FinalPhase:
     def _await_daemons(self) -> None:
         """Wait until all restarted daemons run, since the return of a node may destroy data."""
         start_ns = daemons_facet(self._experiment.cluster).last_start_ns()
-        if start_ns is None or legacy.ignores_starting_daemons(self._experiment.plan):
+        if start_ns is None or self._experiment.plan.operations is not None:
             return
 
         self.record(FinalRecord(last_start_ns=start_ns))
@@ -508,7 +503,7 @@ class FinalPhase:
     # Operations.
 
     def _repeat_reads(self, keys: Sequence[Value]) -> None:
-        if not self._has_begun_retries and not legacy.judges_all_rounds(self._experiment.plan):
+        if not self._has_begun_retries:
             self.record(FinalRecord(last_reads_ns=self._now_ns()))
         self._reader.last_repeat_s = self._now_s()
         self._read_round(keys)

@@ -35,7 +35,7 @@ from splitbrain.core.operation import WRITE
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import canonical
 from splitbrain.core.workload import Load
-from splitbrain.service import legacy, probes
+from splitbrain.service import probes
 from splitbrain.service.checklist import Checklist
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.probes import Probe
@@ -105,9 +105,6 @@ class Prober:
         read_probes = [probe for probe in node_probes if self._is_direct_read(probe)]
         failing_reads = _select_failing(read_probes, checklist)
 
-        # Stored plans of early releases must replay as they were, without retried writes.
-        if legacy.retries_only_reads(checklist.service.evidence):
-            return failing_reads
         if self.first_writing_round is not None:
             chosen = self._choose_repeats(checklist, node_probes)
         elif checklist.awaits_node and failing_reads:

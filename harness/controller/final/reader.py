@@ -23,7 +23,6 @@ from splitbrain.core.load_meter import NS
 from splitbrain.core.plugin import implemented
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.workload import Load
-from splitbrain.service import legacy
 from splitbrain.service.checklist import Checklist, Item
 from splitbrain.service.keys import list_outage_keys
 from splitbrain.service.model import Service
@@ -74,8 +73,7 @@ class Reader:
             # Transactions have their keys in their arguments. Those keys are included only if the
             # workload can read them: its operations have keys, or it has a `final` of its own.
             takes_keys = workload.vocabulary.keyed or implemented(workload.final) is not None
-            in_arguments = takes_keys and not legacy.skips_keys_in_arguments(self._experiment.plan)
-            keys = self._workers.list_used_keys(in_arguments=in_arguments)
+            keys = self._workers.list_used_keys(in_arguments=takes_keys)
 
         reads = workload.final(self._load, keys)
         if reads is not None:

@@ -29,7 +29,6 @@ from splitbrain.controller.final.sample_search import (
 )
 from splitbrain.core.load_meter import NS
 from splitbrain.core.script import read_transcript
-from splitbrain.service import legacy
 from splitbrain.service.comparison import CLIENT_SAMPLE
 from splitbrain.service.exemptions import Circumstances
 from splitbrain.service.kinds import LEAST_SAMPLE
@@ -65,7 +64,7 @@ class Sampler:
         if experiment.patience_s is not None:
             self._effort = IN_HUNT
 
-        is_sampled = not (experiment.workload_with_clients or legacy.skips_retries(experiment.plan))
+        is_sampled = not experiment.workload_with_clients and experiment.plan.operations is None
         self._sizes = _choose_sizes(service, self._effort.size) if is_sampled else {}
         self._is_as_before = True
         script = experiment.plan.script
@@ -93,8 +92,7 @@ class Sampler:
             & (service.started_ns >= service.healed_ns)
         )
         is_safe = int(recent.sum()) >= LEAST_SAMPLE and not service.has_restarted_daemon
-        is_old_plan = legacy.reads_before_sample(self.experiment.plan)
-        return self._is_load_due and is_safe and not is_old_plan
+        return self._is_load_due and is_safe
 
     def sample_load(self, stretch: Stretch) -> None:
         """Let the load go on, for as long as its end does not show whether the system is well."""

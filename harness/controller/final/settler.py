@@ -26,7 +26,6 @@ from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import System
 from splitbrain.plugins.calls import allowing
-from splitbrain.service import legacy
 from splitbrain.service.progress import DRAINING_BOUNDS, Progress
 from splitbrain.util.polling import pause_after
 
@@ -110,9 +109,7 @@ class Settler:
                 if asked_s > down_since_s + DOWN_PATIENCE_S * self._topology.pace:
                     return SettleOutcome(has_settled=False, reason=reason)
 
-            # For old plans the reasons are not tracked, so a backlog gets no extra time.
-            if not legacy.ignores_backlogs(self.experiment.plan):
-                progress.note_report(reason, asked_s)
+            progress.note_report(reason, asked_s)
             is_draining = progress.is_draining(asked_s)
             allowed_s = limit_s
             if is_draining:

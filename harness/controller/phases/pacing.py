@@ -44,7 +44,6 @@ from splitbrain.core.scenario import (
 from splitbrain.core.system import compares_replicas, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
-from splitbrain.service import legacy
 from splitbrain.service.blocking import list_needed_groups
 from splitbrain.service.watch import ServiceWatch
 
@@ -115,13 +114,7 @@ class Pacing:
             count_successes=lambda: run.count_outcomes()["ok"],
         )
         # `awaits_kinds` prolongs the load if some kind of operation has never succeeded.
-        # `awaits_stalled_kind` prolongs it if one kind is failing at the end while others work.
-        # `legacy` recognises old stored plans, which must replay as they first ran.
-        pacer.set_player(
-            player,
-            awaits_kinds=self._is_service_judged() and not legacy.skips_recovery(run.plan),
-            awaits_stalled_kind=legacy.prolongs_load(run.plan),
-        )
+        pacer.set_player(player, awaits_kinds=self._is_service_judged())
 
     def record(self, pacer: Pacer, played: Played, schedule: Schedule) -> None:
         """Store the actual times of the faults, and by how much the load exceeded its limit."""

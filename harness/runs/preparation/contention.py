@@ -25,7 +25,6 @@ def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping
     # Built-in workloads declare True or False. A user's workload has None by default.
     needs_contention = workload.needs_contention
     has_fixed_operations = plan.operations is not None or plan.script is not None
-    # `contended` is false in plans of earlier releases, whose clients did not aim for overlap.
     if not plan.contended or has_fixed_operations or needs_contention is False:
         return {}
     level_parameter = workload.level_parameter

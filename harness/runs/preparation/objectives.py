@@ -39,6 +39,5 @@ def make_objective_facts(plan: Plan, system: System, vocabulary: Vocabulary) -> 
     facts: dict[str, Value] = {OBJECTIVES: msgspec.to_builtins(combined)} if combined else {}
     if plan.objectives is not None:
         facts[REQUESTED] = msgspec.to_builtins([plan.objectives])
-        if not plan.doubts_small_samples:
-            facts[SMALL_SAMPLES_WARN] = True
+        facts[SMALL_SAMPLES_WARN] = True
     return facts

@@ -23,7 +23,7 @@ from splitbrain.core.roles import node_count
 from splitbrain.core.run import FOR_FAILOVER, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
-from splitbrain.core.workload import LOAD_EDITION, MOST_CONTENDERS
+from splitbrain.core.workload import MOST_CONTENDERS
 from splitbrain.nemeses.schedules.even_schedule import MAX_KINDS_WITHOUT_TURNS
 from splitbrain.nemeses.schedules.failover_schedule import compute_min_time_limit_s, draws_timetable
 from splitbrain.plugins.calls import with_timeout
@@ -97,7 +97,8 @@ def _apply_options(options: PlanOptions, base: Plan | None) -> Plan:
     plan = _make_default_plan(options) if base is None else _adapt_stored_plan(base, options)
     overrides = {**{name: getattr(options, name) for name in _COPIED}, **options.other_fields}
     plan = replace(plan, **{name: value for name, value in overrides.items() if value is not None})
-    if base is None:
+    # The schedule of a planted bug comes with the number of clients that provokes it.
+    if base is None and plan.schedule is None:
         plan = with_two_clients_per_node(plan)
 
     plan = replace(
@@ -143,11 +144,8 @@ def _fit_to_script(plan: Plan, options: PlanOptions, base: Plan | None) -> Plan:
 
 
 def with_two_clients_per_node(plan: Plan) -> Plan:
-    """Raise the number of clients to two per node, up to the most that may share one key.
-
-    Plans of earlier releases, in which `contended` is false, keep their number.
-    """
-    least = min(2 * plan.node_count, MOST_CONTENDERS) if plan.contended else 1
+    """Raise the number of clients to two per node, up to the most that may share one key."""
+    least = min(2 * plan.node_count, MOST_CONTENDERS)
     return replace(plan, concurrency=max(plan.concurrency, least))
 
 
@@ -265,8 +263,6 @@ def _make_default_plan(options: PlanOptions) -> Plan:
         workload=workload,
         nemeses=nemeses,
         cluster=options.cluster,
-        contended=True,
-        load_edition=LOAD_EDITION,
         rate_hz=catalog.rate_of(options.cluster),
         seed=seed,
     )
@@ -284,9 +280,7 @@ def _make_bug_plan(name: str, seed: int, options: PlanOptions) -> Plan:
     if options.nemeses is None:
         return plan
 
-    return replace(
-        plan, nemeses=options.nemeses, schedule=None, contended=True, load_edition=LOAD_EDITION
-    )
+    return replace(plan, nemeses=options.nemeses, schedule=None)
 
 
 def _adapt_stored_plan(plan: Plan, options: PlanOptions) -> Plan:

@@ -87,7 +87,6 @@ from splitbrain.runs.preparation.vocabulary import (
     require_final_read,
     select_supported_operations,
 )
-from splitbrain.service import legacy
 from splitbrain.store.run_directory import learn_plan
 from splitbrain.values import sizes
 from splitbrain.verdicts.checked_level import with_level
@@ -208,8 +207,7 @@ def _create_components(plan: Plan) -> _Components:
     )
     if plan.script is not None:
         cluster.choose_subnet(plan.script.subnet)
-    # Since edition 3, clients avoid roles that have no port. Older plans must replay unchanged.
-    port_warning = assign_clients(system, cluster) if plan.load_edition >= 3 else None
+    port_warning = assign_clients(system, cluster)
     readers = reader_count(plan, workload.vocabulary, len(cluster.topology.client_nodes))
     contention = contention_facts(plan, workload, writers=plan.concurrency - readers)
 
@@ -277,7 +275,6 @@ def _choose_traffic(components: _Components) -> _Traffic:
         params=select_workload_parameters(plan, workload),
         functions=frozenset(vocabulary.functions),
         contended=plan.contended,
-        edition=plan.load_edition,
         fill_bytes=plan.fill_bytes,
         kept_keys=KEPT_KEYS if plan.keeps_old_data else 0,
     )
@@ -469,13 +466,12 @@ def _make_plan_facts(
     replays_operations = plan.operations is not None
     if plan.rate_hz and not replays_operations:
         facts["rate_hz"] = plan.rate_hz
-    # Some plans, such as old ones, retry no operations at the end, or test no failover.
-    if not legacy.skips_retries(plan):
+    # No retries can be added to fixed operations.
+    if not replays_operations:
         timeout_s = float(plan.operation_timeout_s)
         facts[RETRIES_FACT] = {"timeout_s": timeout_s, "samples": True, "samples_load": True}
-    if not legacy.ignores_tolerates(plan):
-        quorum = _make_quorum(plan, system, cluster, workload.vocabulary)
-        facts[QUORUM] = json.decode(json.encode(quorum))
+    quorum = _make_quorum(plan, system, cluster, workload.vocabulary)
+    facts[QUORUM] = json.decode(json.encode(quorum))
     overrides_final_read = workload.final_read != Workload.final_read
     if overrides_final_read:
         facts[FINAL_READ_NAME_FACT] = workload.final_read

@@ -40,7 +40,6 @@ from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import System, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.core.workload import EXACT_FAULTS, SILENT_FAULTS
 from splitbrain.coverage.goals import goals_of
 from splitbrain.nemeses.branch import Branch
 from splitbrain.nemeses.node_fault import NodeFault, why_cannot_hit_clients
@@ -62,27 +61,27 @@ def load_nemeses(
 ) -> tuple[Mapping[str, Nemesis], frozenset[str]]:
     """Return the nemeses that a plan names or its faults need, and the optional kinds."""
     names, optional = catalog.expanded(plan.nemeses)
-    # `PACKAGED_SINCE` has the kinds that joined a group later, each with the edition that added it.
-    newer_kinds = [name for name in names if name in optional and name in catalog.PACKAGED_SINCE]
-    loaded = [catalog.nemesis(name) for name in names if name not in newer_kinds]
+    special_kinds = [
+        name for name in names if name in optional and name in catalog.PACKAGED_IF_USABLE
+    ]
+    loaded = [catalog.nemesis(name) for name in names if name not in special_kinds]
     # A user's nemesis takes the place of the built-in one of its kind, which a group may include.
     users_kinds = {nemesis.kind for nemesis in loaded if is_users(nemesis)}
     replaced_kinds = {nemesis.kind for nemesis in loaded if not is_users(nemesis)} & users_kinds
     kept = [item for item in loaded if is_users(item) or item.kind not in replaced_kinds]
     nemeses = dict(by_kind(kept))
 
-    # Later releases added kinds to groups such as `all`. Adding a kind changes the faults of a
-    # seed, so a plan gets such a kind only if it can take hold.
+    # Groups such as `all` bring these kinds only where they can take hold.
     added_kinds = [
         kind
-        for kind in newer_kinds
-        if kind not in nemeses and _can_use_newer_kind(kind, plan, system, cluster)
+        for kind in special_kinds
+        if kind not in nemeses and _can_use_kind(kind, plan, system, cluster)
     ]
     if not nemeses and not added_kinds:
         # Keep the unusable kinds, so that the run reports why none of them works.
-        added_kinds = newer_kinds
+        added_kinds = special_kinds
     nemeses |= {kind: catalog.nemesis(kind) for kind in added_kinds}
-    dropped_kinds = set(newer_kinds) - set(added_kinds)
+    dropped_kinds = set(special_kinds) - set(added_kinds)
 
     # Each fault that the plan lists needs its nemesis, which is then no longer optional.
     listed_faults = list(plan.schedule or ()) + [stored.fault for stored in plan.resolved or ()]
@@ -94,12 +93,9 @@ def load_nemeses(
     return nemeses, optional - dropped_kinds - listed_kinds - replaced_kinds
 
 
-def _can_use_newer_kind(kind: str, plan: Plan, system: System, cluster: Cluster) -> bool:
-    """Return whether a kind that a later release added to a group should be used in this run.
-
-    The plan's edition of the groups must include the kind, and the testbed must have its facet.
-    """
-    if catalog.PACKAGED_SINCE[kind] > plan.package_edition or cluster.cluster_kind.is_simulated:
+def _can_use_kind(kind: str, plan: Plan, system: System, cluster: Cluster) -> bool:
+    """Return whether a kind of `PACKAGED_IF_USABLE` has its facet in this run's testbed."""
+    if cluster.cluster_kind.is_simulated:
         return False
     if catalog.is_replaced("nemesis", kind):
         return True
@@ -187,7 +183,6 @@ def make_draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawConte
         aims=_collect_aims(plan, cluster),
         clients=plan.concurrency,
         can_transfer_leadership=system.can_transfer_leadership,
-        moves_conditions=plan.load_edition >= EXACT_FAULTS,
         **interval,
     )
 
@@ -198,7 +193,7 @@ def _may_draw_silent_kills(plan: Plan, cluster: Cluster) -> bool:
     That takes firewall rules, so the hosts' owner must allow partitions, and `--attach` gets only
     what was asked for. Simulated nodes have no connections that could stay half-open.
     """
-    if plan.load_edition < SILENT_FAULTS or cluster.cluster_kind.is_simulated:
+    if cluster.cluster_kind.is_simulated:
         return False
     return not plan.cluster_options.get("attach") and cluster.forbidden("partition") is None
 

@@ -28,8 +28,7 @@ def choose_value_settings(
     plan: Plan, system: System, workload: Workload, *, is_attached: bool
 ) -> ValueSettings | None:
     """Return the settings of a run; None if it writes integers."""
-    # Texts came with edition 2 of the load, and older plans must replay unchanged.
-    if plan.load_edition < 2 or system.max_value_bytes is None or not workload.opaque_values:
+    if plan.integer_values or system.max_value_bytes is None or not workload.opaque_values:
         return None
     # The system's size limit says nothing about clients that the workload brings itself.
     if implemented(workload.clients):

@@ -87,9 +87,7 @@ def _deletes_registers(plan: Plan, system: System, workload: Workload, load: Loa
     checker `linearizable` can search among these, so the user must not have added other checkers or
     chosen another consistency level.
     """
-    # The edition of a load is the version of the operations that built-in workloads generate.
-    # Deletes exist from edition 2 on, which is what `uses_old_keys` tests.
-    if plan.workload != "register" or not load.uses_old_keys:
+    if plan.workload != "register":
         return False
     if DELETE.name not in (system.functions or ()):
         return False

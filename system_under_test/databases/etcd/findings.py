@@ -33,7 +33,8 @@ FINDINGS = (
         consequences=("mutex: mutual-exclusion-violation",),
         caused_by=(FAILOVER,),
         nemeses=("pause",),
-        parameters={"held_ms": 4000},
+        # The default level allows it, since the holders have fencing tokens.
+        parameters={"held_ms": 4000, "level": "exclusive"},
         time_limit_s=40.0,
         interval_s=8.0,
     ),
@@ -41,6 +42,7 @@ FINDINGS = (
         "etcd-locks-control",
         "a lock has one holder at a time as long as no node is paused",
         "mutex",
+        parameters={"level": "exclusive"},
         time_limit_s=15.0,
     ),
     _finding(

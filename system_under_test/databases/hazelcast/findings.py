@@ -68,5 +68,6 @@ FINDINGS = (
         "hazelcast-locks-control",
         "with `cp=true` only the part with a majority has locks",
         "mutex",
+        parameters={"level": "exclusive"},
     ),
 )

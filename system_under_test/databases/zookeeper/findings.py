@@ -101,7 +101,13 @@ FINDINGS = (
         "mutex",
         "mutex: mutual-exclusion-violation",
         schedule=ONE_AFTER_THE_OTHER,
-        parameters={"held_ms": 20_000, "concurrent_keys": 10, "ops_per_key": 10_000},
+        # The default level allows it, since the holders have fencing tokens.
+        parameters={
+            "held_ms": 20_000,
+            "concurrent_keys": 10,
+            "ops_per_key": 10_000,
+            "level": "exclusive",
+        },
         time_limit_s=62.0,
         concurrency=20,
         rate_hz=100.0,

@@ -154,6 +154,5 @@ DATA_BUGS = (
         _INCIDENTAL_KILL,
         workload="register",
         parameters={"cas": 0},
-        load_edition=2,  # the first edition that writes long values
     ),
 )

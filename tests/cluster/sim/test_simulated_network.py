@@ -13,26 +13,25 @@ from splitbrain.core.facets import PacketFault
 NODES = ("n1", "n2", "n3")
 
 
-def make_network(*, is_exact=True):
+def make_network():
     time = VirtualTime()
     recorder = Recorder(time, lambda _payload: "message", {})
     takers = dict.fromkeys(NODES, lambda _message: True)
     return SimNetwork(
         time=time, nodes=NODES, seed=1, swarm=CALM, ordered=False, takers=takers,
-        recorder=recorder, is_exact=is_exact,
+        recorder=recorder,
     )  # fmt: skip
 
 
-@pytest.mark.parametrize(("is_exact", "mean_ms"), [(True, 100), (False, 119.5)])
-def test_pareto_jitter_keeps_the_mean_delay_except_in_old_plans(is_exact, mean_ms):
-    network = make_network(is_exact=is_exact)
+def test_pareto_jitter_keeps_the_mean_delay():
+    network = make_network()
     fault = PacketFault(delay_ms=100, jitter_ms=40, distribution="pareto")
     network.shape("slow", {"n1": {"n2": fault}})
     for _ in range(10_000):
         network.send("n1", "n2", b"x")
     usual_ns = network.time.now_ns + CALM.latency_ns
     delays_ms = [(at_ns - usual_ns) / MS for at_ns, *_ in network.time.pending()]
-    assert statistics.mean(delays_ms) == pytest.approx(mean_ms, abs=3)
+    assert statistics.mean(delays_ms) == pytest.approx(100, abs=3)
 
 
 @pytest.mark.parametrize(
@@ -42,7 +41,7 @@ def test_pareto_jitter_keeps_the_mean_delay_except_in_old_plans(is_exact, mean_m
         lambda network: network.shape("fault", {"n1": {"n2": PacketFault(delay_ms=5)}}),
     ],
 )
-def test_only_messages_on_the_faulty_link_count_and_none_in_old_plans(inject):
+def test_only_messages_on_the_faulty_link_count(inject):
     def send_during_fault(network, receiver):
         inject(network)
         network.send("n1", receiver, b"x")
@@ -51,4 +50,3 @@ def test_only_messages_on_the_faulty_link_count_and_none_in_old_plans(inject):
 
     network = make_network()
     assert [send_during_fault(network, node).met for node in ("n2", "n3", "n2")] == [1, 0, 1]
-    assert send_during_fault(make_network(is_exact=False), "n2") is None

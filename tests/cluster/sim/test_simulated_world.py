@@ -293,10 +293,9 @@ def test_power_cut_hits_all_nodes_at_once() -> None:
     assert isinstance(world.say("n1", "n2 a"), Answer)
 
 
-@pytest.mark.parametrize(("edition", "noticed"), [(5, "closed"), (6, "timed out")])
-def test_a_power_cut_closes_no_connection_except_in_old_plans(edition: int, noticed: str) -> None:
+def test_a_power_cut_closes_no_connection() -> None:
     sim = Simulator(node_count=1, swarm=False)
-    sim.start(sim.deploy(Relays(ordered=True), seed=1, edition=edition))
+    sim.start(sim.deploy(Relays(ordered=True), seed=1))
     sim.daemons.pause("unanswered", ["n1"])
     received: list[Response] = []
     sim.ask("p0", Request("n1", {"say": "n1"}), sim.now_ns + 2 * S, received.append)
@@ -305,7 +304,7 @@ def test_a_power_cut_closes_no_connection_except_in_old_plans(edition: int, noti
     assert sim.hosts is not None
     sim.hosts.cut_power(["n1"])
     sim.run_until(lambda: bool(received), sim.now_ns + 2 * S)
-    assert noticed in str(received)
+    assert "timed out" in str(received)
 
 
 def test_endless_events_at_one_time_are_an_error() -> None:

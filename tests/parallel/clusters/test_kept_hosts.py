@@ -106,12 +106,11 @@ def test_an_own_workload_meets_old_data_only_if_it_opts_in(tmp_path, name, is_re
 
 @pytest.mark.embedded
 def test_daemons_start_without_data_before_large_values_add_up():
-    plan = replace(PLAN, load_edition=2)
     reused = []
     with contextlib.closing(KeptHosts()) as hosts:
         for _ in range(5):
             workload = hosts.place_experiment(
-                prepare(plan).experiment, shares_daemons=True
+                prepare(PLAN).experiment, shares_daemons=True
             ).workload
             reused.append(isinstance(workload, NewKeys))
             hosts.take_down(CleanEnd({}, frozenset(), value_bytes=30_000_000))

@@ -129,6 +129,7 @@ def test_edges_of_a_cycle_have_their_types(skewed):
         "rw",
         "wr",
         "ww",
+        "process",
         "realtime",
     }
 

@@ -7,9 +7,6 @@ from splitbrain.core.guarantee import UNPROMISED_CHECKERS_FACT, CheckedLevel
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.runs.replay import load_replay
-from splitbrain.store.run_directory import create_run
-from splitbrain.version import __version__
 from splitbrain.workloads.mutex import Mutexes
 
 pytestmark = pytest.mark.usefixtures("empty_releases")
@@ -96,13 +93,8 @@ def test_queues_of_kafka_need_share_groups(release, is_promised, tmp_path):
     )
 
 
-def test_cassandra_keeps_acknowledged_writes_unless_an_earlier_run_is_replayed(tmp_path):
+def test_cassandra_keeps_acknowledged_writes():
     assert catalog.system("cassandra", {}, seed=0).commitlog_sync == "batch"
-    run = create_run(tmp_path, Plan(system="cassandra", workload="set"))
-    run.create_journal().close()
-    for version, options in (("0.2.0", {"commitlog_sync": "periodic"}), (__version__, {})):
-        run.write_json("result.json", {"version": version, "status": "valid", "verdicts": {}})
-        assert load_replay(run.path).plan.options == options
 
 
 @pytest.mark.parametrize(

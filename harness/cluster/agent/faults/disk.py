@@ -99,8 +99,7 @@ def list_covered() -> list[str]:
 def fail(request: dict[str, Any]) -> dict[str, Any]:
     """Make the disks fail as a layer asks; return the result of a write to each data folder.
 
-    request: "layer", the layer's name; "fault"; "required": whether there must be a data folder;
-        "measures": whether even a long delay is proved by a whole write.
+    request: "layer", the layer's name; "fault"; "required": whether there must be a data folder.
     """
     if request["required"] and not list_covered():
         raise RefusedError(
@@ -114,7 +113,7 @@ def fail(request: dict[str, Any]) -> dict[str, Any]:
     faults = _combine_faults(_LAYERS.add(request["layer"], fault))
 
     # If a test write would take too long, wait only until some call is being delayed.
-    is_long = faults["slow_ms"] > _LONGEST_MEASURED_MS and not request.get("measures")
+    is_long = faults["slow_ms"] > _LONGEST_MEASURED_MS
     if (faults["hangs"] or is_long) and not _list_error_names(faults):
         return {"folders": {folder: _await_held_call(Path(folder)) for folder in list_covered()}}
     return {"folders": {folder: _await_effect(Path(folder), faults) for folder in list_covered()}}
