@@ -58,6 +58,8 @@ class _KindState:
     """How many operations began since `count_from_now`."""
     is_answered: bool = False
     """Whether an operation that began since `count_from_now` was answered."""
+    failures: int = 0
+    """The number of failures since the last answer."""
     was_ever_unsuccessful: bool = False
     unsuccessful_without_fault: int = 0
     """How many ended without success while no fault was under way and the system served again."""
@@ -279,9 +281,14 @@ class ServiceWatch:
         return self._has_spared_single_node_groups or all(len(group) > 1 for group in self.groups)
 
     def serves_all_kinds(self) -> bool:
-        """Return whether each kind that once worked has worked since `count_from_now`."""
+        """Return whether each kind that once worked has worked since `count_from_now`.
+
+        An answer no longer counts once the kind fails in a row: an outage may begin a moment after
+        the healing, when the restarted node joins.
+        """
         return self.replies > 0 and all(
-            state.is_answered or not self._should_have_answer(kind, state.tried)
+            (state.is_answered and state.failures < MIN_FAILURES_IN_A_ROW)
+            or not self._should_have_answer(kind, state.tried)
             for kind, state in self._kinds.items()
         )
 
@@ -421,7 +428,10 @@ class ServiceWatch:
             if self._serving_since_index is not None and reply.invoke > self._serving_since_index:
                 state.unsuccessful_without_fault += 1
 
-        if not has_failed:
+        if has_failed:
+            state.failures += 1
+        else:
+            state.failures = 0
             state.is_answered |= reply.invoke >= self._count_from_index
 
     def _note_since_step(
