@@ -56,8 +56,10 @@ BUGS = (
         "a mailbox never holds more messages than its limit",
         "mailboxes have no limit",
         "actors: mailbox-overflow",
-        _delay_all_packets(30.0),
-        options={"mailbox": 3},  # ten workers cannot fill a mailbox of a hundred messages
+        _delay_all_packets(10.0),
+        # Ten workers cannot fill a mailbox of a hundred messages. One of six or fewer is filled by
+        # their bursts even without the delay, so that the correct system keeps refusing.
+        options={"mailbox": 8},
         parameters=_ONE_CHAIN,
         rate_hz=150.0,
     ),
@@ -122,6 +124,7 @@ BUGS = (
         "actors: unanswered-ask",
         schedule(fault("n3-away", "kill", 1.0, 0.5, ["n3"])),
         time_limit_s=5.0,
+        parameters={"concurrent_chains": 5},  # so that some chain avoids the fault
     ),
     _supervision(
         "parent-first",
