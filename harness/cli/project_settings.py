@@ -40,7 +40,7 @@ SETTINGS: Mapping[Scope, tuple[str, ...]] = {
         *("system", "option", "nodes", "home", "release", "mount"),
         *("workload", "parameter", "commands", "checker", "objective"),
     ),
-    Scope.LOAD: ("rate", "concurrency", "operation-timeout", "disk", "messages"),
+    Scope.LOAD: ("rate", "concurrency", "operation-timeout", "integer-values", "disk", "messages"),
     Scope.RANDOM_FAULTS: (
         *("nemesis", "interval", "drawing", "time-limit", "client-processes", "goal", "accepted"),
     ),
@@ -50,7 +50,6 @@ SETTINGS: Mapping[Scope, tuple[str, ...]] = {
         *("test-count", "repetitions", "require", "stop-on-violation", "workers", "dask"),
         *("for", "branches", "known", "fail-fast", "no-shrink", "keep-valid"),
         *("keep", "keep-for", "yes", "summary", "junit", "verbose", "coverage", "json"),
-        "load-edition",
     ),
 }
 """Every setting is in exactly one scope."""
