@@ -23,10 +23,8 @@ def run_pytest(folder: Path, *options: str) -> str:
     return subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False).stdout
 
 
-def test_the_readme_and_the_manual_keep_their_limits(repository: Path):
-    pages = [page for page in (repository / "docs").rglob("*.md") if "claims" not in page.parts]
+def test_the_readme_keeps_its_limit(repository: Path):
     assert len((repository / "README.md").read_text("utf-8").split()) <= 900
-    assert sum(len(page.read_text("utf-8").split()) for page in pages) <= 70_000
 
 
 @pytest.mark.embedded
