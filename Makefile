@@ -282,7 +282,8 @@ test-embedded: install
 	$(BRIEFLY_ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
 
 # Tests that together use each part of what runs on nodes.
-OF_AGENT := $(addprefix tests/,cluster/test_agent.py controller/test_observer.py nemeses/test_reset.py \
+OF_AGENT := $(addprefix tests/,cluster/test_agent.py engine/controller/test_observer.py \
+    nemeses/test_reset.py \
     'cluster/test_inventory_hosts.py::test_all_facets_work_with_every_login[sudo]' \
     cluster/test_ownership.py::test_only_files_that_the_daemon_created_are_damaged_copied_and_removed \
     cluster/test_ownership.py::test_a_declared_directory_is_emptied_but_not_where_its_links_lead \

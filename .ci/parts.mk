@@ -74,11 +74,11 @@ ci-faults: install
 # Whole sweeps, and the samples of their output in the manual.
 ci-sweeps: install
 	$(ON_HOSTS) -m slow tests/examples/test_examples.py::test_sweep \
-	    tests/sweep/test_sweeps_on_hosts.py::test_a_test_that_gives_up_must_leave_a_usable_system \
-	    tests/sweep/test_sweeps_on_hosts.py::test_an_attempt_spares_the_reads_after_it_but_not_the_worker \
-	    tests/sweep/test_files_on_hosts.py::test_a_correct_store_survives_images_and_errors \
-	    tests/sweep/test_files_on_hosts.py::test_a_crash_in_the_first_start_is_confirmed_stored_and_exported \
-	    tests/hunt/test_sweeping_hunt.py::test_the_finding_of_a_sweep_is_labelled_and_replayed
+	    tests/search/sweep/test_sweeps_on_hosts.py::test_a_test_that_gives_up_must_leave_a_usable_system \
+	    tests/search/sweep/test_sweeps_on_hosts.py::test_an_attempt_spares_the_reads_after_it_but_not_the_worker \
+	    tests/search/sweep/test_files_on_hosts.py::test_a_correct_store_survives_images_and_errors \
+	    tests/search/sweep/test_files_on_hosts.py::test_a_crash_in_the_first_start_is_confirmed_stored_and_exported \
+	    tests/search/hunt/test_sweeping_hunt.py::test_the_finding_of_a_sweep_is_labelled_and_replayed
 
 # This part and the next two keep a core busy. `nice` lets the hosts beside them go first.
 ci-simulator: install

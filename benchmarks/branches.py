@@ -10,12 +10,12 @@ from collections import Counter
 from itertools import count
 from pathlib import Path
 
+from splitbrain.analysis.coverage.coverage import Coverage
 from splitbrain.core.run import Plan
-from splitbrain.coverage.coverage import Coverage
-from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.plans import SET_UP_RUNS, choose_plan_for_seed, make_base_plans
-from splitbrain.hunt.trial import TrialResult, try_plan
 from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.search.hunt.branches import Branches
+from splitbrain.search.hunt.plans import SET_UP_RUNS, choose_plan_for_seed, make_base_plans
+from splitbrain.search.hunt.trial import TrialResult, try_plan
 
 
 def main() -> None:

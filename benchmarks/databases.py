@@ -19,7 +19,7 @@ from splitbrain.core.journal import FaultState
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 DATABASES = (

@@ -6,7 +6,10 @@ import time
 
 import msgspec
 
-from splitbrain.controller.clients.client_process import (
+from splitbrain.core.client import Ok, Reply
+from splitbrain.core.journal import Complete, encode
+from splitbrain.core.value import Value
+from splitbrain.engine.controller.clients.client_process import (
     RECEIVE_BYTES,
     Assignment,
     Ready,
@@ -15,9 +18,6 @@ from splitbrain.controller.clients.client_process import (
     serve_clients,
     split_tasks,
 )
-from splitbrain.core.client import Ok, Reply
-from splitbrain.core.journal import Complete, encode
-from splitbrain.core.value import Value
 
 
 class SocketClient:

@@ -21,11 +21,11 @@ from pathlib import Path
 import psutil
 from distributed.deploy.subprocess import SubprocessCluster
 
+from splitbrain.analysis.coverage.goals import Goal
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.coverage.goals import Goal
-from splitbrain.hunt.trial import try_plan
 from splitbrain.parallel.calls import Executor, open_executor, run_calls
+from splitbrain.search.hunt.trial import try_plan
 
 RUN = Plan(
     system="raft",

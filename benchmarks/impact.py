@@ -25,15 +25,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain import Evidence, catalog, fault_lives, load_evidence
+from splitbrain.analysis.recovery.comparison import Comparer
+from splitbrain.analysis.recovery.exemptions import Circumstances
+from splitbrain.analysis.recovery.model import Service
 from splitbrain.checkers.every_run import degradation
 from splitbrain.core.fault_impact import measure_impact
 from splitbrain.core.load_meter import NS, LoadMeter, Period
 from splitbrain.core.system import recovery_bound_s
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.impact import list_impact_rows
-from splitbrain.service.comparison import Comparer
-from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.model import Service
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.impact import list_impact_rows
 
 SYSTEMS = ("raft", "etcd")
 WARNINGS = ("lasting-degradation", "slow-node-outage", "resource-leak")

@@ -23,14 +23,14 @@ from pathlib import Path
 import psutil
 from echo_clients import SocketClient
 
-from splitbrain.controller.clients.client_process import Assignment
-from splitbrain.controller.clients.client_processes import ClientProgram
-from splitbrain.controller.clients.interpreter import Interpreter
-from splitbrain.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.core.operation import REGISTER
 from splitbrain.core.workload import Load
+from splitbrain.engine.controller.clients.client_process import Assignment
+from splitbrain.engine.controller.clients.client_processes import ClientProgram
+from splitbrain.engine.controller.clients.interpreter import Interpreter
+from splitbrain.engine.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
+from splitbrain.engine.store.journal_file import JournalWriter
 from splitbrain.generators.timing import UNLIMITED_HZ
-from splitbrain.store.journal_file import JournalWriter
 from splitbrain.workloads.register import Register
 
 NODES = ("n1", "n2", "n3", "n4", "n5")

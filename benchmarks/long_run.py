@@ -23,11 +23,11 @@ from pathlib import Path
 
 from tiled_run import tile
 
-from splitbrain.controller.experiment import RunOutcome
+from splitbrain.engine.controller.experiment import RunOutcome
+from splitbrain.engine.store.expected_files import disk_bytes
+from splitbrain.engine.store.run_directory import RunDirectory, load_run
 from splitbrain.runs.execute import judge_outcome, store_result
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.expected_files import disk_bytes
-from splitbrain.store.run_directory import RunDirectory, load_run
 
 STEPS = ("judge", "show", "check")
 SAMPLE_S = 0.02

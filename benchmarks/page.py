@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests/support"))
 from headless_browser import open_browser
 from page_runs import busy
 
-from splitbrain.report.page.document import write_page
+from splitbrain.engine.report.page.document import write_page
 
 FRAMES, ROUNDS = 20, 3
 DRAW = """

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.nemeses.thread_pause import MOST_MS
-from splitbrain.store.run_directory import load_run
 
 MOST_LOST = 1 / 5
 LOAD_S = 12

@@ -14,7 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from splitbrain.core.evidence import READY_TIMES_FACT
-from splitbrain.store.run_directory import load_run
+from splitbrain.engine.store.run_directory import load_run
 
 SHARE = 1 / 3
 SUITE = """

@@ -28,13 +28,13 @@ from splitbrain import catalog
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Failure
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import show_path
 from splitbrain.runs.execute import execute
 from splitbrain.shrinking.oracle import SimulatedOracle
 from splitbrain.shrinking.shrinker import LEAST_NODES, of_nodes
 from splitbrain.shrinking.stored_run import at_their_times, shrink
 from splitbrain.util.delta_debugging import reduced
-from splitbrain.verdicts.check import show_path
 
 Fails = Callable[[Plan], bool]
 Shrunk = Callable[[Plan, Fails], None]

@@ -15,18 +15,18 @@ import time
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from splitbrain.controller.control import Control
-from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.campaign import Campaign
-from splitbrain.hunt.runner import ExecutorRunner
-from splitbrain.hunt.search import search
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.lifecycle import Lifecycle
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import MemoryRun
+from splitbrain.engine.verdicts.judge import judge_all
 from splitbrain.parallel.calls import open_executor
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import MemoryRun
-from splitbrain.verdicts.judge import judge_all
+from splitbrain.search.hunt.campaign import Campaign
+from splitbrain.search.hunt.runner import ExecutorRunner
+from splitbrain.search.hunt.search import search
 
 PLAN = Plan(
     system="raft",

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from splitbrain.checkers.replicas.ring import replicas_of
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.journal import MAGIC, Complete, FaultEvent, Invoke, Phase, Record, encode
-from splitbrain.store.journal_file import read_journal
-from splitbrain.store.run_directory import RunDirectory, load_run
+from splitbrain.engine.store.journal_file import read_journal
+from splitbrain.engine.store.run_directory import RunDirectory, load_run
 
 Json = dict[str, Any]
 Rename = Callable[[str, int], str]

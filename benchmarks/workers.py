@@ -19,7 +19,7 @@ TIMED = """
 import time
 from splitbrain.__main__ import enter_program_network, entry
 enter_program_network(for_good=False)
-from splitbrain.planner.planner import Planner
+from splitbrain.search.planner.planner import Planner
 
 def timed(act):
     def call(*given):

@@ -29,11 +29,11 @@ _PUBLIC = {
         "splitbrain.core.objectives": "Objectives",
         "splitbrain.core.workload": "Floor Load",
         "splitbrain.generators.processes": "Completion Process",
-        "splitbrain.workloads.workload": "Workload",
+        "splitbrain.workloads.shared.workload": "Workload",
         "splitbrain.checkers.registers.linearizable": "Linearizable",
         "splitbrain.checkers.every_run.stats": "Stats",
         "splitbrain.formats.recorder": "Recorder",
-        "splitbrain.verdicts.check": "judge load_evidence",
+        "splitbrain.formats.checking.check": "judge load_evidence",
         "splitbrain.core.literal_history": "op",
         "splitbrain.system_under_test.client.connected_client": "ConnectedClient Meaning",
         "splitbrain.system_under_test.client.every_node": "ask_every_node no_common_leader",
@@ -50,7 +50,7 @@ _PUBLIC = {
         "splitbrain.core.value": "Value",
         "splitbrain.releases.conda": "CondaPackage",
         "splitbrain.system_under_test.client.home": "program",
-        "splitbrain.nemeses.node_fault": "require_ready",
+        "splitbrain.nemeses.shared.node_fault": "require_ready",
     }.items()
     for name in names.split()
 }
@@ -218,9 +218,10 @@ if TYPE_CHECKING:
     from splitbrain.core.value import Value
     from splitbrain.core.verdict import Anomaly, Checker, Status, Timing, Verdict
     from splitbrain.core.workload import Floor, Load
+    from splitbrain.formats.checking.check import judge, load_evidence
     from splitbrain.formats.recorder import Recorder
     from splitbrain.generators.processes import Completion, Process
-    from splitbrain.nemeses.node_fault import require_ready
+    from splitbrain.nemeses.shared.node_fault import require_ready
     from splitbrain.pytest_plugin.steps.aio_types import AsyncCluster as AsyncCluster
     from splitbrain.pytest_plugin.steps.attempt import Attempt as Attempt
     from splitbrain.pytest_plugin.steps.client import (
@@ -246,8 +247,7 @@ if TYPE_CHECKING:
     from splitbrain.system_under_test.protocols.mysql import MySqlProtocol as MySqlProtocol
     from splitbrain.system_under_test.protocols.postgres import PostgresProtocol as PostgresProtocol
     from splitbrain.system_under_test.protocols.redis import RedisProtocol as RedisProtocol
-    from splitbrain.verdicts.check import judge, load_evidence
-    from splitbrain.workloads.workload import Workload
+    from splitbrain.workloads.shared.workload import Workload
 
 
 def _load_public_name(name: str) -> object:

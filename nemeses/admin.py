@@ -21,7 +21,7 @@ from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, Re
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import VariedFault, get_valid_nodes, require_facet
+from splitbrain.nemeses.shared.node_fault import VariedFault, get_valid_nodes, require_facet
 
 EVERY_S = (0.02, 1.0)
 """The range from which random faults draw `every_s`, the pause between two commands."""

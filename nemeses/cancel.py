@@ -14,7 +14,7 @@ from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses.node_fault import VariedFault, get_valid_nodes, require_facet
+from splitbrain.nemeses.shared.node_fault import VariedFault, get_valid_nodes, require_facet
 
 
 class CancelParameters(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,7 +25,12 @@ from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.fault_targets import nodes_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import NodeFault, read_detail, require_facet, require_nodes
+from splitbrain.nemeses.shared.node_fault import (
+    NodeFault,
+    read_detail,
+    require_facet,
+    require_nodes,
+)
 
 NS = 1_000_000_000
 Shape = Literal["jump", "strobe", "rate", "scramble"]

@@ -23,7 +23,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.nemeses.disk import Disk
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     NodeFault,
     copy_fields,
     read_detail,

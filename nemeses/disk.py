@@ -35,7 +35,7 @@ from splitbrain.core.host import Topology
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import UniformFault, require_facet, require_ready
+from splitbrain.nemeses.shared.node_fault import UniformFault, require_facet, require_ready
 
 logger = logging.getLogger(__name__)
 _MAX_RANDOM_MS = 150.0

@@ -17,7 +17,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.facets import DnsFault, Testbed
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import UniformFault
+from splitbrain.nemeses.shared.node_fault import UniformFault
 
 Shape = Literal["no-answer", "slow", "wrong-address"]
 

@@ -28,7 +28,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     VariedFault,
     get_valid_nodes,
     read_detail,

@@ -23,7 +23,7 @@ from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, Re
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.machine import Power
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     VariedFault,
     explain_wait,
     get_valid_nodes,

@@ -15,7 +15,7 @@ from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses.disk import mark_for_restart
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     VariedFault,
     explain_wait,
     get_valid_nodes,

@@ -18,7 +18,7 @@ from splitbrain.core.effects import POWER_CUT, REBOOT
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, Fault, Injection, ResolvedFault
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     NodeFault,
     NoParameters,
     get_valid_nodes,

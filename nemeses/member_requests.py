@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from splitbrain.core.facets import Testbed
-from splitbrain.nemeses.node_fault import require_facet
+from splitbrain.nemeses.shared.node_fault import require_facet
 
 logger = logging.getLogger(__name__)
 

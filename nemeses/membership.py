@@ -36,10 +36,15 @@ from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, Re
 from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.attempts import BackgroundAttempts
 from splitbrain.nemeses.member_requests import UNAVAILABLE_REASON, MemberChanges, repeat_transfer
-from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, read_detail, require_facet
-from splitbrain.nemeses.repetition import Repetition
+from splitbrain.nemeses.shared.attempts import BackgroundAttempts
+from splitbrain.nemeses.shared.node_fault import (
+    NodeFault,
+    get_valid_nodes,
+    read_detail,
+    require_facet,
+)
+from splitbrain.nemeses.shared.repetition import Repetition
 
 ANSWER_S = 0.5
 """How long one call of `inject` waits for its thread, before the scheduler can serve other

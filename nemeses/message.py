@@ -20,7 +20,12 @@ from splitbrain.core.names import did_you_mean
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.roles import Roles
 from splitbrain.core.tcp_messages import ANY, UNSUPPORTED, MessageTrap, Pattern, Shape
-from splitbrain.nemeses.node_fault import VariedFault, get_valid_nodes, require_facet, require_ready
+from splitbrain.nemeses.shared.node_fault import (
+    VariedFault,
+    get_valid_nodes,
+    require_facet,
+    require_ready,
+)
 
 _TEXT_LIMIT = 200
 """The characters of a message that its proof shows."""

@@ -40,7 +40,7 @@ from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, Re
 from splitbrain.core.fault_targets import nodes_of
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     ShapedFault,
     copy_fields,
     read_detail,

@@ -52,7 +52,7 @@ from splitbrain.core.fault_slots import in_turn
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
 from splitbrain.nemeses import grudges
-from splitbrain.nemeses.node_fault import NodeFault, require_facet, why_cannot_hit_clients
+from splitbrain.nemeses.shared.node_fault import NodeFault, require_facet, why_cannot_hit_clients
 
 Shape = Literal[
     "halves",

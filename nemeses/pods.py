@@ -14,7 +14,12 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import VariedFault, get_valid_nodes, require_facet, require_ready
+from splitbrain.nemeses.shared.node_fault import (
+    VariedFault,
+    get_valid_nodes,
+    require_facet,
+    require_ready,
+)
 
 
 class RemovalParameters(msgspec.Struct, frozen=True, kw_only=True):

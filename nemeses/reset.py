@@ -16,7 +16,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import VariedFault, get_valid_nodes, require_facet
+from splitbrain.nemeses.shared.node_fault import VariedFault, get_valid_nodes, require_facet
 
 
 class ResetParameters(msgspec.Struct, frozen=True, kw_only=True):

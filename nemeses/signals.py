@@ -18,8 +18,8 @@ from splitbrain.core.fault import ClusterView, Fault, Injection, ResolvedFault
 from splitbrain.core.forced_stop import MAX_GRACE_S
 from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.value import Value
-from splitbrain.nemeses.attempts import BackgroundAttempts
-from splitbrain.nemeses.node_fault import NodeFault, get_valid_nodes, require_ready
+from splitbrain.nemeses.shared.attempts import BackgroundAttempts
+from splitbrain.nemeses.shared.node_fault import NodeFault, get_valid_nodes, require_ready
 
 _POLL_S = 0.5
 

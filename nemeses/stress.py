@@ -16,7 +16,7 @@ from splitbrain.core.facets import StressLoad
 from splitbrain.core.fault import DrawContext, Fault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import UniformFault
+from splitbrain.nemeses.shared.node_fault import UniformFault
 
 _MARGIN_S = 60.0
 """If a fault is never healed, its stress stops by itself this long after the planned end."""

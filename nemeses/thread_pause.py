@@ -21,7 +21,7 @@ from splitbrain.core.facets import Testbed, ThreadPause
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
-from splitbrain.nemeses.node_fault import (
+from splitbrain.nemeses.shared.node_fault import (
     VariedFault,
     explain_wait,
     get_valid_nodes,

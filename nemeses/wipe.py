@@ -19,8 +19,13 @@ from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, Re
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import Value
-from splitbrain.nemeses.attempts import BackgroundAttempts
-from splitbrain.nemeses.node_fault import NoParameters, VariedFault, get_valid_nodes, require_facet
+from splitbrain.nemeses.shared.attempts import BackgroundAttempts
+from splitbrain.nemeses.shared.node_fault import (
+    NoParameters,
+    VariedFault,
+    get_valid_nodes,
+    require_facet,
+)
 
 _DEAD_DAEMON_LIMIT_S = 10.0
 _POLL_S = 0.2

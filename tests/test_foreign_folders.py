@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from splitbrain.cluster.agent import host_lock
-from splitbrain.controller.script.live_test import SOCKET, LiveTest
+from splitbrain.engine.controller.script.live_test import SOCKET, LiveTest
 
 
 def become_another_user(monkeypatch):

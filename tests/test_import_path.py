@@ -10,8 +10,8 @@ import pytest
 
 from splitbrain.cluster import lease
 from splitbrain.cluster.embedded import user_namespace
-from splitbrain.controller.clients.client_processes import ClientProgram
-from splitbrain.plugins import heartbeat
+from splitbrain.engine.controller.clients.client_processes import ClientProgram
+from splitbrain.user_code import heartbeat
 
 
 class Text(str):

@@ -18,7 +18,7 @@ class Fixed(datetime.datetime):
 datetime.datetime = Fixed
 from splitbrain import History, op
 from splitbrain.core.literal_history import literal_history
-from splitbrain.store.parquet import read_parquet, write_parquet
+from splitbrain.engine.store.parquet import read_parquet, write_parquet
 
 path = pathlib.Path("history.parquet")
 for history in (History.of([]), literal_history([op("write", "x", "long" * 2_000_000)])):
@@ -36,7 +36,7 @@ def test_histories_are_stored_without_pandas_which_a_frame_loads_safely(tmp_path
 
 @pytest.mark.thorough
 def test_time_is_frozen_for_the_test_but_not_for_splitbrain(tmp_path):
-    from splitbrain.plugins.debug_clock import DEBUG_CLOCK
+    from splitbrain.user_code.debug_clock import DEBUG_CLOCK
 
     runner = Runner(cluster="sim", store=tmp_path, seed=1)
     before_s = time.monotonic()

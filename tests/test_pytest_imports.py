@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from splitbrain.report import html
+from splitbrain.engine.report import html
 from splitbrain.util.process_tuning import collecting_seldom
 
 LIBRARIES = ("pandas", "paramiko", "hypothesis", "distributed", "cryptography", "pyarrow.compute")

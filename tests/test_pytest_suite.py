@@ -11,15 +11,15 @@ from urllib.parse import unquote
 
 import pytest
 
+from splitbrain.cli.web.listing import Listing
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.suite import SuiteTest
+from splitbrain.engine.store.seal import is_sealed
 from splitbrain.pytest_plugin import Runner
 from splitbrain.pytest_plugin.recording import Recording
 from splitbrain.pytest_plugin.suite_page import write_suite_page
-from splitbrain.report.suite import SuiteTest
-from splitbrain.store.seal import is_sealed
-from splitbrain.web.listing import Listing
 
 SUITE = """
 from splitbrain import At, Condition, Fault, Schedule, When

@@ -16,9 +16,9 @@ from splitbrain.cli.run import run
 from splitbrain.core.errors import UsageError
 from splitbrain.core.verdict import valid
 from splitbrain.parallel.calls.origin import origin_of
-from splitbrain.plugins.references import named_object, passing, share_objects
 from splitbrain.pytest_plugin import Runner
 from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments
+from splitbrain.user_code.references import named_object, passing, share_objects
 
 SHORT = {"nemesis": [], "time_limit": 1, "rate": 50}
 Raft = type(catalog.system("raft", {}, seed=0))

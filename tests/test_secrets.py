@@ -18,9 +18,9 @@ from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.operating import Parcel, PutFile, RunCommand
 from splitbrain.core.run import Plan
 from splitbrain.core.script import Call, Script, Send, SourceLine
-from splitbrain.store.reading import read_json_file
-from splitbrain.store.run_copy import RunCopy
-from splitbrain.store.run_directory import create_run, learn_plan, plan_from_value
+from splitbrain.engine.store.run_copy import RunCopy
+from splitbrain.engine.store.run_directory import create_run, learn_plan, plan_from_value
+from splitbrain.util.untrusted_files import read_json_file
 
 SUITE = """
 import os

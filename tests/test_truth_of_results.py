@@ -7,9 +7,9 @@ import pytest
 from splitbrain import Evidence, Status
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.run import RunResult
+from splitbrain.engine.store.summary_file import HuntSummary
 from splitbrain.pytest_plugin import Checked, Hunted
 from splitbrain.shrinking.recheck import Presence, Recheck, Tally
-from splitbrain.store.summary_file import HuntSummary
 
 
 @pytest.mark.parametrize("status", Status)

@@ -1,7 +1,7 @@
 """The contract `rings` for import-linter: no module imports from a ring outside its own.
 
 The built-in contract `layers` cannot say this, because some packages lie in two rings: `nemeses` is
-made of plug-ins, but the base class in `nemeses.node_fault` belongs to the engine.
+made of plug-ins, but their base class in `nemeses.shared` belongs to the engine.
 """
 
 from collections.abc import Mapping, Sequence

@@ -17,7 +17,7 @@ from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 TRANSFER = Function(
     name="transfer",

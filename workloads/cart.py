@@ -11,7 +11,7 @@ from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
 from splitbrain.workloads.keyed import Count, KeyedWorkload, Positive, key_by_key
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 WORKER_RATE_HZ = 40.0
 """Default operations per second and worker; each operation is a read and a write."""

@@ -7,10 +7,10 @@ import msgspec
 from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.value_sizes.shapes import OF_REGISTERS
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.generators.old_keys import KeySets
-from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, make_key_sets
 
 _ROUND = (("read", 0), ("read", -1), ("read", 1), ("write", 1))

@@ -16,7 +16,7 @@ from splitbrain.workloads.keyed import (
     key_by_key,
     mix_by_weight,
 )
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 
 class CounterParameters(KeyParameters, frozen=True, kw_only=True):

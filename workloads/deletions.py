@@ -6,13 +6,13 @@ from typing import Literal
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import DELETE, READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.value_sizes.shapes import OF_REGISTERS
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
-from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.retry_steps import retry_on_register
-from splitbrain.workloads.standard_checkers import make_eventual_checker
+from splitbrain.workloads.shared.standard_checkers import make_eventual_checker
 
 
 class DeletionsParameters(KeyParameters, frozen=True, kw_only=True):

@@ -39,13 +39,13 @@ from splitbrain.generators.limits import time_limit
 from splitbrain.generators.old_keys import KeySets
 from splitbrain.generators.timing import in_bursts, rate
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE, final_reads
-from splitbrain.workloads.standard_checkers import (
+from splitbrain.workloads.shared.standard_checkers import (
     is_register_level,
     level_checkers,
     load_checker,
     make_eventual_checker,
 )
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.workload import Workload
 
 WORKER_RATE_HZ = 100.0
 """Default operations per second and worker: a high load that does not saturate the system."""

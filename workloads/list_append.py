@@ -16,10 +16,10 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes.shapes import OF_LIST_TRANSACTIONS
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
-from splitbrain.values.shapes import OF_LIST_TRANSACTIONS
 from splitbrain.workloads.keyed import (
     WORKER_RATE_HZ,
     KeyedWorkload,
@@ -28,7 +28,7 @@ from splitbrain.workloads.keyed import (
     make_key_sets,
     read_at_every_node,
 )
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 KEY_MARGIN = 1.5
 """If the used keys are unknown, the final reads cover this many times the expected number."""

@@ -8,10 +8,10 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.operation import LOG, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes.shapes import OF_LOGS
 from splitbrain.core.workload import Load
 from splitbrain.generators import each_worker, reserve
 from splitbrain.generators.base import DONE, Step
-from splitbrain.values.shapes import OF_LOGS
 from splitbrain.workloads.final_reads import FINAL_TRIES
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.retry_steps import retry_with_new_value

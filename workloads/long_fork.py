@@ -16,11 +16,11 @@ from splitbrain.core.generator import Context, Generator, Invocation
 from splitbrain.core.operation import TRANSACTIONS
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes.shapes import OF_REGISTER_TRANSACTIONS
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Steady, Step
 from splitbrain.generators.old_keys import KeySets
-from splitbrain.values.shapes import OF_REGISTER_TRANSACTIONS
 from splitbrain.workloads.keyed import (
     KeyedWorkload,
     Positive,
@@ -28,7 +28,7 @@ from splitbrain.workloads.keyed import (
     make_key_sets,
     read_at_every_node,
 )
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 
 class LongForkParameters(msgspec.Struct, frozen=True, kw_only=True):

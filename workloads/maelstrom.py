@@ -25,7 +25,7 @@ from splitbrain.workloads.final_reads import FINAL_TRIES, final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, at_rate, make_key_sets
 from splitbrain.workloads.list_append import ListAppend, ListAppendParameters
 from splitbrain.workloads.log import LogParameters, Logs
-from splitbrain.workloads.standard_checkers import load_checker, make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import load_checker, make_final_state_checker
 
 _CHECKERS = "splitbrain.checkers"
 _FLOOR = Floor(during=1, after=1)

@@ -17,7 +17,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Floor, Load
 from splitbrain.generators.base import Step
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.workload import Workload
 
 
 class NoParameters(msgspec.Struct, frozen=True):

@@ -6,8 +6,8 @@ from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import QUEUE
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes.shapes import OF_QUEUES
 from splitbrain.core.workload import Load
-from splitbrain.values.shapes import OF_QUEUES
 from splitbrain.workloads.final_reads import final_reads
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 

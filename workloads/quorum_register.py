@@ -8,8 +8,8 @@ from typing import Literal
 from splitbrain.core.generator import Generator
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.value_sizes.shapes import OF_REGISTERS
 from splitbrain.core.workload import Load
-from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE
 from splitbrain.workloads.keyed import KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.register import OneRegister

@@ -9,9 +9,9 @@ from splitbrain.core.generator import Context, Event, Generator, Invocation
 from splitbrain.core.operation import CAS, REGISTER, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes.shapes import OF_REGISTERS
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
-from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE
 from splitbrain.workloads.keyed import (
     Count,

@@ -12,9 +12,9 @@ import msgspec
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import READ, WRITE, Vocabulary
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.value_sizes.shapes import OF_REGISTERS
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Numbered
-from splitbrain.values.shapes import OF_REGISTERS
 from splitbrain.workloads.final_reads import KEYS_READ_AT_EVERY_NODE
 from splitbrain.workloads.keyed import KeyedWorkload, Positive, at_rate, make_key_sets
 

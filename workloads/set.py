@@ -6,12 +6,12 @@ from typing import Literal
 from splitbrain.core.generator import Generator, Invocation
 from splitbrain.core.operation import SET
 from splitbrain.core.randomness import Keyed
+from splitbrain.core.value_sizes.shapes import OF_SETS
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
-from splitbrain.values.shapes import OF_SETS
 from splitbrain.workloads.keyed import Count, KeyedWorkload, KeyParameters, Positive, key_by_key
 from splitbrain.workloads.retry_steps import retry_with_new_value
-from splitbrain.workloads.standard_checkers import make_final_state_checker
+from splitbrain.workloads.shared.standard_checkers import make_final_state_checker
 
 
 class SetParameters(KeyParameters, frozen=True, kw_only=True):

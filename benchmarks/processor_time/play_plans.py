@@ -20,9 +20,9 @@ def main() -> None:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     gc.set_threshold(50_000)
     enter_program_network(for_good=False)  # before imports start threads
-    from splitbrain.hunt.trial import make_trial_call  # noqa: PLC0415
+    from splitbrain.engine.store.run_directory import plan_from_value  # noqa: PLC0415
     from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
-    from splitbrain.store.run_directory import plan_from_value  # noqa: PLC0415
+    from splitbrain.search.hunt.trial import make_trial_call  # noqa: PLC0415
 
     store, workers = Path(sys.argv[1]), int(sys.argv[2])
     plans = [plan_from_value(json.loads(Path(name).read_text())) for name in sys.argv[3:]]

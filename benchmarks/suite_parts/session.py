@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from splitbrain.store.run_directory import load_run
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.util.linux import children_of
 
 SAMPLE_S = 0.5

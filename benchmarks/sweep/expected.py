@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from splitbrain.store.sweep_file import Finding
+from splitbrain.engine.store.sweep_file import Finding
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from expected import DEFECTS, FAULTS, Defect
 
-from splitbrain.store.sweep_file import SWEEP_FILE, SWEEPS, Outcome, Sweep, Trial, read_sweep
+from splitbrain.engine.store.sweep_file import SWEEP_FILE, SWEEPS, Outcome, Sweep, Trial, read_sweep
 
 HERE = Path(__file__).resolve().parent
 RESULTS = HERE.parents[1] / "build" / "sweep" / "results"

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 import msgspec
 import numpy as np
 
+from splitbrain.analysis.recovery.operation_errors import describe_top_error
 from splitbrain.checkers.every_run.objectives import check_objectives
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import SHOWN, AnomalyCollector, anomaly
@@ -19,7 +20,6 @@ from splitbrain.core.objectives import RESULTS, Attainment, ObjectiveResult
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, unknown
-from splitbrain.service.operation_errors import describe_top_error
 
 
 @dataclass(frozen=True)

@@ -7,12 +7,12 @@ A tick for `recovery` must mean that the comparison was made in full. Where it w
 from collections.abc import Iterator
 from dataclasses import replace
 
+from splitbrain.analysis.recovery.checklist import Checklist
+from splitbrain.analysis.recovery.kinds import LEAST_SAMPLE, MIN_FAILURES_IN_A_ROW
 from splitbrain.checkers.every_run.outages import judge_checklist_items
 from splitbrain.core.facts import Facts
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Verdict, figures
-from splitbrain.service.checklist import Checklist
-from splitbrain.service.kinds import LEAST_SAMPLE, MIN_FAILURES_IN_A_ROW
 
 _OLD_CLIENTS = (
     "the load's clients kept failing beyond the recovery bound, while new clients succeeded at "

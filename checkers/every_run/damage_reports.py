@@ -7,6 +7,7 @@ only the words of the error show the bug. That is a guess, and never more than a
 import re
 from collections.abc import Iterator, Sequence
 
+from splitbrain.analysis.recovery.model import select_errors
 from splitbrain.checkers.every_run.daemon_exits import log_lines
 from splitbrain.checkers.every_run.log_messages import LINE_LIMIT
 from splitbrain.core.effects import Effect
@@ -14,7 +15,6 @@ from splitbrain.core.evidence import Log
 from splitbrain.core.fault_history import FaultLife, nodes_hit
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.rules import AppliedRule, Rule
-from splitbrain.service.model import select_errors
 
 TEXT_SHOWN = 200
 

@@ -6,7 +6,7 @@ often wrong teaches people to ignore it, so only large, steady differences count
 The first warning compares two periods. The *baseline* is the load before the first fault. A *calm*
 period has no faults, and begins one recovery bound after a healing. It is cut into `PARTS` parts,
 and each must be several times worse than the baseline, so a single stall is not enough. Latency is
-compared by its median, for each operation and node (`service/comparison.py`).
+compared by its median, for each operation and node (`recovery/comparison.py`).
 If the machine has become overloaded since the baseline,
 the difference must be larger still.
 
@@ -21,6 +21,10 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 
 from splitbrain.analysis.controller_pause import paused_load_s, starved_s, was_in_debugger
+from splitbrain.analysis.recovery.comparison import PARTS, Comparer, Slowdown
+from splitbrain.analysis.recovery.exemptions import Circumstances
+from splitbrain.analysis.recovery.kinds import MIN_ATTEMPTS
+from splitbrain.analysis.recovery.model import Service
 from splitbrain.core.effects import LASTING_EFFECTS, MILD_EFFECTS, Effect
 from splitbrain.core.episode import failover_s
 from splitbrain.core.evidence import Evidence
@@ -33,10 +37,6 @@ from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import AppliedRule, Rule
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import MIN_SAMPLES
-from splitbrain.service.comparison import PARTS, Comparer, Slowdown
-from splitbrain.service.exemptions import Circumstances
-from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import Service
 
 LONGEST_COMPARISON_S = 30
 

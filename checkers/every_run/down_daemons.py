@@ -14,6 +14,7 @@ A daemon that is down is an anomaly, except in these cases:
 
 from collections.abc import Iterator, Sequence
 
+from splitbrain.analysis.recovery.node_events import RESTART_MARK
 from splitbrain.checkers.every_run.crash_reports import Crash
 from splitbrain.checkers.every_run.crash_times import describe_crash_time, find_exit_time_ns
 from splitbrain.checkers.every_run.daemon_exits import Exit, find_exits
@@ -29,7 +30,6 @@ from splitbrain.core.moves import read_failed_move
 from splitbrain.core.rules import AppliedRule, Rule, recorded_rules
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid
-from splitbrain.service.node_events import RESTART_MARK
 
 
 def judge_daemons(history: History, evidence: Evidence, *, others_serve: bool = True) -> Verdict:

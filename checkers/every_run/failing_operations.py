@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.analysis.recovery.operation_errors import select_undisturbed
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -16,7 +17,6 @@ from splitbrain.core.history import FAIL_CODE, OK_CODE, History
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.rules import Rule
 from splitbrain.core.script import read_transcript
-from splitbrain.service.operation_errors import select_undisturbed
 
 CHANGED_NOTHING = "no operation of the test changed any data"
 

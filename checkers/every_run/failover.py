@@ -30,6 +30,11 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from splitbrain.analysis.recovery.absences import Absence, find_absences
+from splitbrain.analysis.recovery.exemptions import Circumstances, find_exemption
+from splitbrain.analysis.recovery.key_failover import KeyFailover
+from splitbrain.analysis.recovery.kinds import MIN_ATTEMPTS
+from splitbrain.analysis.recovery.model import Outage, Service
 from splitbrain.checkers.every_run.failover_doubts import find_unexplained_failures
 from splitbrain.checkers.every_run.failover_keys import KeyJudge
 from splitbrain.checkers.every_run.failover_outages import (
@@ -51,11 +56,6 @@ from splitbrain.core.quorum import Quorum
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
-from splitbrain.service.absences import Absence, find_absences
-from splitbrain.service.exemptions import Circumstances, find_exemption
-from splitbrain.service.key_failover import KeyFailover
-from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import Outage, Service
 
 NO_FAILOVER = "no-failover"
 FAILOVER_OUTAGE = "failover_outage_s"

@@ -25,14 +25,14 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.analysis.recovery.absences import Absence
+from splitbrain.analysis.recovery.chance import Tally, estimate_chance
+from splitbrain.analysis.recovery.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
+from splitbrain.analysis.recovery.model import Outage, Service
 from splitbrain.checkers.every_run.failover_outages import to_period
 from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value, canonical
-from splitbrain.service.absences import Absence
-from splitbrain.service.chance import Tally, estimate_chance
-from splitbrain.service.kinds import MIN_ATTEMPTS, UNUSUAL_CHANCE
-from splitbrain.service.model import Outage, Service
 
 LEAST_FAILURE_RATE = 0.002
 """The failure rate that is assumed to be usual even if the control groups had no failures."""

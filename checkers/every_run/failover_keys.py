@@ -28,21 +28,21 @@ from functools import cached_property
 
 import numpy as np
 
-from splitbrain.checkers.every_run.failover_outages import to_period
-from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
-from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.history import INFO_CODE
-from splitbrain.core.rules import Rule
-from splitbrain.service.absences import Absence
-from splitbrain.service.key_failover import (
+from splitbrain.analysis.recovery.absences import Absence
+from splitbrain.analysis.recovery.key_failover import (
     LEAST_STREAK,
     Attempt,
     KeyFailover,
     Streak,
     split_into_series,
 )
-from splitbrain.service.kinds import MIN_ATTEMPTS, PROOF_CHANCE
-from splitbrain.service.model import NEVER, Outage, Service
+from splitbrain.analysis.recovery.kinds import MIN_ATTEMPTS, PROOF_CHANCE
+from splitbrain.analysis.recovery.model import NEVER, Outage, Service
+from splitbrain.checkers.every_run.failover_outages import to_period
+from splitbrain.checkers.every_run.unrelated_failures import UnrelatedFailures
+from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.history import INFO_CODE
+from splitbrain.core.rules import Rule
 
 
 class KeyJudge:

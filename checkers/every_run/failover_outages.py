@@ -18,10 +18,10 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.analysis.recovery.absences import Absence
+from splitbrain.analysis.recovery.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
+from splitbrain.analysis.recovery.model import NEVER, Outage, QuietPeriod, Service
 from splitbrain.core.columns import Integers
-from splitbrain.service.absences import Absence
-from splitbrain.service.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import NEVER, Outage, QuietPeriod, Service
 
 
 def to_period(absence: Absence) -> QuietPeriod:

@@ -18,9 +18,9 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.analysis.recovery.absences import Absence
+from splitbrain.analysis.recovery.model import NEVER, Service
 from splitbrain.core.leader_notes import read_leader_notes
-from splitbrain.service.absences import Absence
-from splitbrain.service.model import NEVER, Service
 
 
 class Traffic:

@@ -22,6 +22,7 @@ from functools import cache
 
 import numpy as np
 
+from splitbrain.analysis.recovery.operation_errors import describe_top_error
 from splitbrain.checkers.every_run.refusals import select_timeouts
 from splitbrain.checkers.shared.findings import SHOWN, AnomalyCollector, anomaly
 from splitbrain.core.columns import Booleans, Integers
@@ -43,7 +44,6 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.script import TRANSCRIPT, RequiredBlock, read_transcript
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import MIN_SAMPLES, Timing
-from splitbrain.service.operation_errors import describe_top_error
 
 MIN_WITNESSES = 3
 """How many requests must be too slow, or meet an outage, to show more than an outlier."""

@@ -24,6 +24,13 @@ from enum import IntEnum, auto
 
 import numpy as np
 
+from splitbrain.analysis.recovery import legacy
+from splitbrain.analysis.recovery.chance import Shares
+from splitbrain.analysis.recovery.checklist import Item
+from splitbrain.analysis.recovery.keys import list_outage_keys
+from splitbrain.analysis.recovery.model import NEVER, Outage, Service, keep_last_of_each
+from splitbrain.analysis.recovery.node_events import explain_failed_disks
+from splitbrain.analysis.recovery.probes import find_untried_writes
 from splitbrain.checkers.every_run.refusals import (
     choose_examples,
     count_prompt_refusals,
@@ -33,13 +40,6 @@ from splitbrain.core.load_meter import NS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid
-from splitbrain.service import legacy
-from splitbrain.service.chance import Shares
-from splitbrain.service.checklist import Item
-from splitbrain.service.keys import list_outage_keys
-from splitbrain.service.model import NEVER, Outage, Service, keep_last_of_each
-from splitbrain.service.node_events import explain_failed_disks
-from splitbrain.service.probes import find_untried_writes
 
 NO_RECOVERY = "no-recovery"
 UNAVAILABLE_KEY = "unavailable-key"

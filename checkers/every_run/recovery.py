@@ -20,6 +20,8 @@ returns an unknown verdict.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from splitbrain.analysis.recovery.checklist import Checklist, Item
+from splitbrain.analysis.recovery.model import Service
 from splitbrain.checkers.every_run.compared_service import (
     add_old_clients,
     judge_recorded_calls,
@@ -40,8 +42,6 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.system import has_default_recovery_bound, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, Status, Verdict, find_worst_status, invalid, valid
-from splitbrain.service.checklist import Checklist, Item
-from splitbrain.service.model import Service
 
 
 @dataclass(frozen=True)

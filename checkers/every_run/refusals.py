@@ -11,6 +11,8 @@ that history, and arrays by row with the times and outcomes of all operations.
 import re
 
 from splitbrain.analysis.failures import typical_failures
+from splitbrain.analysis.recovery.model import Service, select_errors
+from splitbrain.analysis.recovery.operation_errors import describe_top_error
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.effects import Effect
 from splitbrain.core.fault_history import nodes_hit
@@ -18,8 +20,6 @@ from splitbrain.core.history import History
 from splitbrain.core.load_meter import NS
 from splitbrain.core.operation import Operation
 from splitbrain.core.rules import Rule
-from splitbrain.service.model import Service, select_errors
-from splitbrain.service.operation_errors import describe_top_error
 
 _TIMEOUT = re.compile(r"timed?[ _-]?out|deadline|no reply", re.IGNORECASE)
 """A short timeout is prompt too, but it is no answer."""

@@ -147,7 +147,7 @@ def parse_logged_stack(line: str) -> tuple[str, ...]:
     stack = []
     for text in line.partition(_LOGGED_STACK)[2].split(" < "):
         if frame := _LOGGED_FRAME.match(text):
-            from splitbrain.symbols.rust_names import demangle_v0  # noqa: PLC0415 - rarely needed
+            from splitbrain.analysis.symbols.rust_names import demangle_v0  # noqa: PLC0415 - rarely needed
 
             # Compilers name their copies of a function as in commit.part.0 or commit.cold.
             symbol = frame["name"].partition(".")[0]

@@ -18,6 +18,9 @@ from numpy.typing import NDArray
 
 from splitbrain.analysis.controller_pause import paused_load_s
 from splitbrain.analysis.error_counts import find_top_error
+from splitbrain.analysis.recovery.blocking import find_blocked_groups, list_needed_groups
+from splitbrain.analysis.recovery.model import NEVER, OUTCOME_CODES, select_client_bugs
+from splitbrain.analysis.recovery.operation_errors import describe_top_error
 from splitbrain.checkers.every_run.blind_spots import add_blind_spots
 from splitbrain.checkers.every_run.degradation import find_degradation
 from splitbrain.checkers.every_run.failing_operations import find_failing_operations
@@ -37,9 +40,6 @@ from splitbrain.core.script import read_missed_situations, read_transcript
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Status, Verdict, figures, unknown, valid
 from splitbrain.core.workload import CONTENTION_EXPECTED, CONTENTION_REQUIRED
-from splitbrain.service.blocking import find_blocked_groups, list_needed_groups
-from splitbrain.service.model import NEVER, OUTCOME_CODES, select_client_bugs
-from splitbrain.service.operation_errors import describe_top_error
 from splitbrain.util.plurals import count_text
 
 _QUANTILES = {"p50": 50, "p95": 95, "p99": 99, "max": 100}

@@ -28,6 +28,12 @@ from dataclasses import replace
 import numpy as np
 
 from splitbrain.analysis.error_counts import find_top_error
+from splitbrain.analysis.recovery.kinds import MIN_ATTEMPTS
+from splitbrain.analysis.recovery.model import NEVER, Service, select_client_bugs
+from splitbrain.analysis.recovery.node_events import (
+    NodeEvents,
+    explain_failed_disks,
+)
 from splitbrain.checkers.every_run.outages import NO_RECOVERY
 from splitbrain.checkers.every_run.refusals import count_prompt_refusals
 from splitbrain.checkers.every_run.total_loss import find_total_losses
@@ -40,12 +46,6 @@ from splitbrain.core.load_meter import NS
 from splitbrain.core.rules import Rule
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly, OutageScope, Verdict, figures, invalid, valid
-from splitbrain.service.kinds import MIN_ATTEMPTS
-from splitbrain.service.model import NEVER, Service, select_client_bugs
-from splitbrain.service.node_events import (
-    NodeEvents,
-    explain_failed_disks,
-)
 from splitbrain.util.plurals import count_text
 
 DEFAULT_NOTE = " (the default: the system has no recovery_bound_s)"

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from splitbrain.analysis.recovery.model import select_errors
 from splitbrain.core.client import ABSENT_ERROR_PREFIX
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.meanings import (
@@ -18,7 +19,6 @@ from splitbrain.core.meanings import (
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Anomaly
-from splitbrain.service.model import select_errors
 
 
 def find_total_losses(

@@ -17,11 +17,11 @@ from functools import cached_property
 
 import numpy as np
 
+from splitbrain.analysis.recovery.absences import Absence
+from splitbrain.analysis.recovery.model import NEVER, Service, find_by_group
+from splitbrain.analysis.recovery.refusals import select_no_such_key
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE
-from splitbrain.service.absences import Absence
-from splitbrain.service.model import NEVER, Service, find_by_group
-from splitbrain.service.refusals import select_no_such_key
 
 
 class UnrelatedFailures:

@@ -1,7 +1,7 @@
 """Values: every text that a client read is, byte for byte, one that was written to its key.
 
-The texts are verified when they arrive (`values/translation.py`), and are not stored. An operation
-that returned a corrupt one has the description as its `error`.
+The texts are verified when they arrive (`value_sizes/translation.py`), and are not stored. An
+operation that returned a corrupt one has the description as its `error`.
 """
 
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from itertools import islice
 
 import numpy as np
 
+from splitbrain.analysis.recovery.model import select_errors
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import SHOWN, anomaly
 from splitbrain.core.columns import Booleans
@@ -17,10 +18,9 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.history import OK_CODE, OPEN, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.rules import Rule
+from splitbrain.core.value_sizes.recorded import sent_values, settings_in
+from splitbrain.core.value_sizes.translation import CORRUPT
 from splitbrain.core.verdict import Anomaly, Verdict, figures, invalid, unknown
-from splitbrain.service.model import select_errors
-from splitbrain.values.recorded import sent_values, settings_in
-from splitbrain.values.translation import CORRUPT
 
 LEAST_REFUSED = Rule.REFUSED_VALUES["values"]
 """How many writes of large values must fail before a size limit is suspected."""

@@ -8,7 +8,7 @@ from typing import Any
 from splitbrain.core.plugin import read_signature
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
-from splitbrain.plugins.adapter import Adapter
+from splitbrain.user_code.adapter import Adapter
 
 
 class CheckerAdapter(Adapter, Checker):

@@ -14,14 +14,19 @@ from splitbrain.core.rules import Rule
 from splitbrain.core.script import read_history_resets
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker, Verdict, unknown, valid
-from splitbrain.plugins.calls import (
+from splitbrain.user_code.calls import (
     USUAL_S,
     Supervision,
     call_plugin,
     is_users,
     supervised,
 )
-from splitbrain.plugins.tracebacks import definition_location, error_text, located_error, own_frames
+from splitbrain.user_code.tracebacks import (
+    definition_location,
+    error_text,
+    located_error,
+    own_frames,
+)
 from splitbrain.util.resource_limits import Limits, within
 from splitbrain.util.signals import is_interruption
 

@@ -13,14 +13,14 @@ from dataclasses import replace
 
 import numpy as np
 
+from splitbrain.analysis.recovery.record import FinalRecord
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Booleans
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Checker
-from splitbrain.plugins.calls import is_users
-from splitbrain.service.record import FinalRecord
+from splitbrain.user_code.calls import is_users
 
 _NODE_EVIDENCE = frozenset({Need.DUMPS, Need.TRACES, Need.LOGS})
 """Evidence that is collected from the nodes after the retries, and so includes their effects."""

@@ -16,7 +16,7 @@ from splitbrain.core.history import INFO_CODE, OK_CODE, OPEN
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Checker, Status, Verdict, find_worst_status
-from splitbrain.plugins.calls import is_users
+from splitbrain.user_code.calls import is_users
 
 _JUDGES_OF_SERVICE = ("stats", "recovery", "availability")
 _COULD_NOT_CHECK = (str(Rule.NOT_CHECKED), str(Rule.FAILED_PLUGIN), str(Rule.MISSING_EVIDENCE))

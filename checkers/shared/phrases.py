@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
-from splitbrain.values.result_text import result_text
+from splitbrain.core.value_sizes.result_text import result_text
 
 _TEXT_LIMIT = 60
 _WITH_ARGUMENT = ("append", "add", "broadcast", "publish", "remove", "enqueue", "send", "write")

@@ -15,9 +15,9 @@ from splitbrain.core.host import Topology
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
-from splitbrain.hunt.supported_workloads import supported_workloads
-from splitbrain.verdicts.checked_level import with_level
-from splitbrain.workloads.workload import Workload
+from splitbrain.engine.verdicts.checked_level import with_level
+from splitbrain.search.hunt.supported_workloads import supported_workloads
+from splitbrain.workloads.shared.workload import Workload
 
 NAMES = tuple(dict.fromkeys(finding.system for finding in catalog.findings()))
 """The databases: each has known findings."""

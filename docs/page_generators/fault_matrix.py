@@ -1,9 +1,9 @@
 """The page of which fault works on which cluster, generated from the kinds of cluster."""
 
 from splitbrain import catalog
-from splitbrain.controller.faults.testbed import make_testbed, why_not
 from splitbrain.core.plugin import implements
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
+from splitbrain.engine.controller.faults.testbed import make_testbed, why_not
 
 INTRO = """\
 # Faults and clusters

@@ -11,9 +11,9 @@ from splitbrain.core.errors import ContractError, HarnessError, UsageError
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented, read_signature
 from splitbrain.core.system import System
-from splitbrain.plugins.calls import as_plugin_error
-from splitbrain.plugins.role_systems import own_system
-from splitbrain.plugins.tracebacks import located_error
+from splitbrain.user_code.calls import as_plugin_error
+from splitbrain.user_code.role_systems import own_system
+from splitbrain.user_code.tracebacks import located_error
 from splitbrain.util.plurals import count_text
 
 _ATTRIBUTES = {"name": (str, "a string"), "topology": (Topology, "a Topology")}

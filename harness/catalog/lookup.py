@@ -6,7 +6,7 @@ checker keeps its name, since runs need it beside the user's: see `resolve_check
 
 A role is a kind of plug-in here, such as "system" or "checker". That is unrelated to
 `System.roles`, which are groups of nodes. `_find` turns a name into a class, function or instance,
-and `_instantiate` calls it. An adapter then checks a user's object (`plugins/adapter.py`).
+and `_instantiate` calls it. An adapter then checks a user's object (`user_code/adapter.py`).
 """
 
 import contextlib
@@ -52,16 +52,16 @@ from splitbrain.core.plugin import read_signature
 from splitbrain.core.roles import split_aim
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.plugins.calls import call_plugin
-from splitbrain.plugins.references import names_object
-from splitbrain.plugins.role_systems import WithRoleSystems
-from splitbrain.plugins.tracebacks import located_error
-from splitbrain.store.concealed import require_revealed
+from splitbrain.user_code.calls import call_plugin
+from splitbrain.user_code.references import names_object
+from splitbrain.user_code.role_systems import WithRoleSystems
+from splitbrain.user_code.tracebacks import located_error
+from splitbrain.util.concealed import require_revealed
 
 if TYPE_CHECKING:
     from splitbrain.core.cluster import Cluster
     from splitbrain.core.system import System
-    from splitbrain.workloads.workload import Workload
+    from splitbrain.workloads.shared.workload import Workload
 
 
 FILE_NAMES = 4
@@ -180,7 +180,7 @@ def workload(name: str) -> Workload:
 
     Raises: UsageError if the name is unknown, ContractError if it is not a workload.
     """
-    from splitbrain.workloads.adapter import WorkloadAdapter  # noqa: PLC0415 - slow to import
+    from splitbrain.workloads.shared.adapter import WorkloadAdapter  # noqa: PLC0415 - slow to import
 
     return WorkloadAdapter.of(_build("workload", name, {}), name)
 
@@ -198,7 +198,7 @@ def nemesis(name: str) -> Nemesis:
     if _is_group(name):
         message = f"{name!r} is a group of nemeses, not a single one: {', '.join(PACKAGES[name])}"
         raise UsageError(message)
-    from splitbrain.nemeses.adapter import NemesisAdapter  # noqa: PLC0415
+    from splitbrain.nemeses.shared.adapter import NemesisAdapter  # noqa: PLC0415
 
     return NemesisAdapter.of(_build("nemesis", name, {}), name)
 

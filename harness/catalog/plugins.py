@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import is_harness_module
-from splitbrain.plugins.references import module_name_of, named_object, names_object
-from splitbrain.plugins.tracebacks import located_error
-from splitbrain.store.reading import is_file
+from splitbrain.user_code.references import module_name_of, named_object, names_object
+from splitbrain.user_code.tracebacks import located_error
+from splitbrain.util.untrusted_files import is_file
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoints

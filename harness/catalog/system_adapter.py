@@ -1,6 +1,6 @@
 """Adapts a user's system: what it must define, and what it gets from a known protocol.
 
-`plugins/adapter.py` does the checks that all plug-ins share, and calls the hooks defined here. A
+`user_code/adapter.py` does the checks that all plug-ins share, and calls the hooks defined here. A
 known protocol is a built-in client, such as that for PostgreSQL, which a user's system can reuse.
 """
 
@@ -15,9 +15,9 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin import is_harness_module, list_user_defined_names
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.plugins.adapter import AdapterWithFacts
-from splitbrain.plugins.near_misses import misspelt_members, names_used_by
-from splitbrain.plugins.references import declared_name, with_named_systems
+from splitbrain.user_code.adapter import AdapterWithFacts
+from splitbrain.user_code.near_misses import misspelt_members, names_used_by
+from splitbrain.user_code.references import declared_name, with_named_systems
 
 _DAEMON_SPEC_FIELDS = {
     "log_files": "logs",

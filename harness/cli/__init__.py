@@ -1,1 +1,1 @@
-"""The command line."""
+"""The command line, with the pages of `serve` in `web` and the files of `new` in `templates`."""

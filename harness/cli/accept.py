@@ -10,11 +10,16 @@ from splitbrain.core.effects import Effect, find_gravest_effect
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import VALID
 from splitbrain.core.findings import Trigger
-from splitbrain.findings.accepted import SWEEP_CHECKER, AcceptedFinding, add_accepted, as_toml
-from splitbrain.findings.by_name import findings_named, format_latest_finding_names
-from splitbrain.findings.mistakes import describe_vague_signatures
-from splitbrain.store.summary_file import HuntedFailure
-from splitbrain.store.sweep_file import list_sweeps
+from splitbrain.engine.findings.accepted import (
+    SWEEP_CHECKER,
+    AcceptedFinding,
+    add_accepted,
+    as_toml,
+)
+from splitbrain.engine.findings.by_name import findings_named, format_latest_finding_names
+from splitbrain.engine.findings.mistakes import describe_vague_signatures
+from splitbrain.engine.store.summary_file import HuntedFailure
+from splitbrain.engine.store.sweep_file import list_sweeps
 
 
 @click.command(epilog=examples('accept lost-write --reason "Known: fsync is off."'))

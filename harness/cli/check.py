@@ -37,11 +37,11 @@ from splitbrain.cluster.embedded.network_namespace import leave_program_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import VALID, choose_exit_code
 from splitbrain.core.names import listed_names
-from splitbrain.report.page import PAGE
+from splitbrain.engine.report.page import PAGE
 
 if TYPE_CHECKING:
     from splitbrain.core.run import RunResult
-    from splitbrain.findings.by_name import StoredFinding
+    from splitbrain.engine.findings.by_name import StoredFinding
     from splitbrain.util.resource_limits import Limits
 
 
@@ -178,10 +178,10 @@ def check(
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
     from splitbrain.catalog import resolve_checker  # noqa: PLC0415
     from splitbrain.core.value import canonical  # noqa: PLC0415
+    from splitbrain.engine.verdicts.options import CheckOptions  # noqa: PLC0415
+    from splitbrain.formats.checking.check import require_options  # noqa: PLC0415
     from splitbrain.parallel.check_many import check_paths  # noqa: PLC0415
     from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
-    from splitbrain.verdicts.check import require_options  # noqa: PLC0415
-    from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 
     if dask is not None:
         # The program may have started in a private network, which has no route to the scheduler.
@@ -262,8 +262,8 @@ def export(
     memory_mb: int | None,
 ) -> int:
     """Convert the history of a stored run or a file, for other checkers and tools."""
+    from splitbrain.formats.checking.check import export_history  # noqa: PLC0415
     from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
-    from splitbrain.verdicts.check import export_history  # noqa: PLC0415
 
     source = _resolve_source(store, source)
     if with_machine:
@@ -321,11 +321,11 @@ def show(
     The history in a FILE is checked first, as by `splitbrain check`. The summary of a hunt is shown
     with its tables.
     """
-    from splitbrain.findings.by_name import resolve_finding_argument, resolve_run_argument  # noqa: PLC0415
-    from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_finding_argument, resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.console import show_result  # noqa: PLC0415
+    from splitbrain.engine.verdicts.options import CheckOptions  # noqa: PLC0415
+    from splitbrain.formats.checking.check import check_path, show_path  # noqa: PLC0415
     from splitbrain.util.resource_limits import Limits  # noqa: PLC0415
-    from splitbrain.verdicts.check import check_path, show_path  # noqa: PLC0415
-    from splitbrain.verdicts.options import CheckOptions  # noqa: PLC0415
 
     drawing_count = sum(file is not None for file in (diagram, trace, plot))
     format_count = int(as_json) + int(html) + drawing_count
@@ -351,7 +351,7 @@ def show(
         result = show_path(resolve_run_argument(store, run), limits)
 
     if html:
-        from splitbrain.report.page.document import write_page  # noqa: PLC0415
+        from splitbrain.engine.report.page.document import write_page  # noqa: PLC0415
 
         target = result.path.with_suffix(".html") if is_history else result.path / PAGE
         write_page(result, target)
@@ -370,15 +370,15 @@ def show(
 
 def _is_plain_file(path: Path) -> bool:
     """Return whether a path is a file other than the ZIP archive of a run."""
-    from splitbrain.store.reading import is_file  # noqa: PLC0415
-    from splitbrain.store.run_archive import is_run_archive  # noqa: PLC0415
+    from splitbrain.engine.store.run_archive import is_run_archive  # noqa: PLC0415
+    from splitbrain.util.untrusted_files import is_file  # noqa: PLC0415
 
     return is_file(path) and not is_run_archive(path)
 
 
 def _find_summary_file(store: Path, name: str | None) -> Path | None:
     """Return the summary of many runs that a name means, as a path or below the store, if any."""
-    from splitbrain.store.reading import is_file  # noqa: PLC0415
+    from splitbrain.util.untrusted_files import is_file  # noqa: PLC0415
 
     path = Path(name or "")
     files = [candidate for candidate in (path, store / path) if is_file(candidate)]
@@ -395,15 +395,15 @@ def _draw(
 ) -> None:
     """Write the requested trace, plot or diagram. finding: the one that the user has named."""
     if trace is not None:
-        from splitbrain.report.exports.trace_file import write_trace  # noqa: PLC0415
+        from splitbrain.engine.report.exports.trace_file import write_trace  # noqa: PLC0415
 
         write_trace(result, trace)
     if plot is not None:
-        from splitbrain.report.exports.plot import write_plot  # noqa: PLC0415
+        from splitbrain.engine.report.exports.plot import write_plot  # noqa: PLC0415
 
         write_plot(result, plot)
     if diagram is not None:
-        from splitbrain.report.messages.text import write_diagram  # noqa: PLC0415
+        from splitbrain.engine.report.messages.text import write_diagram  # noqa: PLC0415
         from splitbrain.shrinking.stored_run import preserved_anomaly  # noqa: PLC0415
 
         anomaly = finding.anomaly_in(result) if finding else preserved_anomaly(result)
@@ -413,7 +413,7 @@ def _draw(
 
 def _resolve_source(store: Path, path: Path) -> Path:
     """Return a path as it is, unless it names a run in the store, a finding, or a run's archive."""
-    from splitbrain.store.run_archive import is_run_archive, unpack_run  # noqa: PLC0415
+    from splitbrain.engine.store.run_archive import is_run_archive, unpack_run  # noqa: PLC0415
 
     if is_run_archive(path):
         return unpack_run(path, store)
@@ -421,18 +421,18 @@ def _resolve_source(store: Path, path: Path) -> Path:
         return path
     if os.path.lexists(store / path / "journal"):
         return store / path
-    from splitbrain.findings.by_name import run_of_finding  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import run_of_finding  # noqa: PLC0415
 
     return run_of_finding(store, str(path)) or path
 
 
 def _show_finding(stored: StoredFinding, limits: Limits, *, verbose: bool) -> int:
     """Show what a hunt knows about a finding, and then its run if that is stored."""
-    from splitbrain.report.findings import entry_of, next_steps  # noqa: PLC0415
-    from splitbrain.report.known_findings import describe_cause  # noqa: PLC0415
-    from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
-    from splitbrain.report.terminal.finding_entry import show_entry  # noqa: PLC0415
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
+    from splitbrain.engine.report.findings import entry_of, next_steps  # noqa: PLC0415
+    from splitbrain.engine.report.known_findings import describe_cause  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.console import show_result  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.finding_entry import show_entry  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415
 
     entry = replace(entry_of(stored.finding, stored.hunt.runs), command=None)
     result = None if stored.run is None else show_path(stored.run, limits)
@@ -498,8 +498,8 @@ def _confine_errors(path: Path) -> Iterator[None]:
 
 def _report_unchecked(path: Path, error: HarnessError, *, as_json: bool) -> RunResult:
     """Report why a path was not checked, and return that as its result."""
-    from splitbrain.verdicts.case import Case  # noqa: PLC0415
-    from splitbrain.verdicts.judge import judge_run  # noqa: PLC0415
+    from splitbrain.engine.verdicts.case import Case  # noqa: PLC0415
+    from splitbrain.engine.verdicts.judge import judge_run  # noqa: PLC0415
 
     refused = isinstance(error, UsageError)
     result = judge_run(Case(label=str(path), path=path, failure=str(error), refused=refused))
@@ -512,9 +512,9 @@ def _report_unchecked(path: Path, error: HarnessError, *, as_json: bool) -> RunR
 
 def _show_summary(file: Path, *, html: bool, as_json: bool) -> int:
     """Show the summary of a hunt or of `--test-count`."""
-    from splitbrain.report.terminal.many_runs import show_many_runs  # noqa: PLC0415
-    from splitbrain.store.summary_file import read_summary  # noqa: PLC0415
-    from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415
+    from splitbrain.cli.web.summary_page import write_summary_page  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.many_runs import show_many_runs  # noqa: PLC0415
+    from splitbrain.engine.store.summary_file import read_summary  # noqa: PLC0415
 
     _, summary = read_summary(file)
     # The store is found by removing the last two parts of the path, so it needs more than two.

@@ -1,6 +1,6 @@
 """`run --debug`: the options that it changes, its tracebacks, and what quitting a debugger does.
 
-`plugins/debug_clock.py` makes the run wait for a debugger, and `report/terminal/debug_log.py`
+`user_code/debug_clock.py` makes the run wait for a debugger, and `report/terminal/debug_log.py`
 prints the operations.
 """
 
@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any
 
 from splitbrain.core.cluster_kind import ClusterKind
 from splitbrain.core.errors import HarnessError, UsageError
-from splitbrain.plugins import client_exceptions
-from splitbrain.plugins.client_exceptions import traceback_text
-from splitbrain.plugins.debug_clock import DEBUG_CLOCK
-from splitbrain.plugins.tracebacks import error_location
-from splitbrain.report.terminal.debug_log import print_lines
+from splitbrain.engine.report.terminal.debug_log import print_lines
+from splitbrain.user_code import client_exceptions
+from splitbrain.user_code.client_exceptions import traceback_text
+from splitbrain.user_code.debug_clock import DEBUG_CLOCK
+from splitbrain.user_code.tracebacks import error_location
 
 if TYPE_CHECKING:
     from splitbrain.cli.request import Request
@@ -59,7 +59,7 @@ def debug_options(
 def debugging() -> Iterator[None]:
     """Wait for debuggers, and print the tracebacks of users' code, while the context is open."""
     printer = _TracebackPrinter()
-    harness_logger, plugins_logger = map(logging.getLogger, ("splitbrain", "splitbrain.plugins"))
+    harness_logger, plugins_logger = map(logging.getLogger, ("splitbrain", "splitbrain.user_code"))
     with ExitStack() as undo, DEBUG_CLOCK.debugging(), _restoring_terminal():
         undo.callback(setattr, sys, "breakpointhook", sys.breakpointhook)
         undo.callback(plugins_logger.setLevel, plugins_logger.level)

@@ -26,7 +26,7 @@ from splitbrain.core.errors import HarnessError, SetupError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import listed_names
 from splitbrain.core.value import Value
-from splitbrain.report.terminal.listing import show_doctor
+from splitbrain.engine.report.terminal.listing import show_doctor
 from splitbrain.runs.hosts.held import end_held_hosts
 
 _NEED_ROOT = ("apt-get ", "RUNLEVEL=1 apt-get ", "modprobe ", "mount ")
@@ -226,7 +226,7 @@ def cleanup(*, cluster: str | None, run: str | None, store: Path) -> int:
     """End held hosts, and remove what killed runs left behind; active runs are not touched."""
     # "Held" hosts are hosts that were kept running after their run ended.
     if run is not None:
-        from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415 - slow to import
+        from splitbrain.engine.findings.by_name import resolve_run_argument  # noqa: PLC0415 - slow to import
 
         if not (ended := [*end_held_hosts(cluster, resolve_run_argument(store, run))]):
             raise UsageError(f"the hosts of {run} are not held")

@@ -22,18 +22,18 @@ from splitbrain.cli.project_settings import with_project_settings
 from splitbrain.cli.request import Request
 from splitbrain.cli.run import RunRequest, run
 from splitbrain.cluster.embedded.network_namespace import is_program_private
-from splitbrain.controller.script.live_test import SCRIPT, follow_test
 from splitbrain.core.script import Script
+from splitbrain.engine.controller.script.live_test import SCRIPT, follow_test
 from splitbrain.parallel.clusters.preloaded import MODULES, MODULES_OF_TESTS
 from splitbrain.parallel.helper.caller import call_in_child
-from splitbrain.plugins.references import passing
 from splitbrain.runs.deadline import interrupting_runs_when
+from splitbrain.user_code.references import passing
 from splitbrain.util.own_folder import OwnFolder
 
 if TYPE_CHECKING:
     from splitbrain.cli.recheck import RecheckRequest
+    from splitbrain.engine.store.summary_file import HuntSummary
     from splitbrain.shrinking.recheck import Recheck
-    from splitbrain.store.summary_file import HuntSummary
 
 
 def run_with(
@@ -62,7 +62,7 @@ def hunt_with(
     arguments: must name the cluster. Raises: HarnessError.
     """
     from splitbrain.cli.hunt import HuntRequest, hunt  # noqa: PLC0415 - a run needs no hunts
-    from splitbrain.store.summary_file import HuntSummary  # noqa: PLC0415
+    from splitbrain.engine.store.summary_file import HuntSummary  # noqa: PLC0415
 
     with _making_request(HuntRequest, hunt, arguments, folders, test) as request:
         _, collected = _call_for(str(request.cluster), partial(_perform, request))

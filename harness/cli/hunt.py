@@ -58,11 +58,11 @@ from splitbrain.core.names import listed_names
 if TYPE_CHECKING:
     from splitbrain.core.cluster_kind import ClusterKind
     from splitbrain.core.run import Plan
-    from splitbrain.findings.accepted import AcceptedFinding
-    from splitbrain.findings.earlier import EarlierFinding
-    from splitbrain.hunt.hunt import Chooser, Hunt
-    from splitbrain.hunt.runner import Runner
+    from splitbrain.engine.findings.accepted import AcceptedFinding
+    from splitbrain.engine.findings.earlier import EarlierFinding
     from splitbrain.runs.preparation.plan import PlanOptions
+    from splitbrain.search.hunt.hunt import Chooser, Hunt
+    from splitbrain.search.hunt.runner import Runner
 
 _VARYING_OPTIONS = ("node_count", "time_limit_s", "rate_hz")
 """Options that vary from run to run unless they are given."""
@@ -212,7 +212,7 @@ class HuntRequest(Request):
 
 def _perform_hunt(request: HuntRequest, collected: Collected | None) -> int:
     """Perform the hunt of a request, and return the exit code."""
-    from splitbrain.hunt.plans import make_base_plans, usual_cluster  # noqa: PLC0415
+    from splitbrain.search.hunt.plans import make_base_plans, usual_cluster  # noqa: PLC0415
 
     system, store, branches = request.system, request.store, request.branches
     cluster = request.cluster or usual_cluster(system)
@@ -233,14 +233,14 @@ def _perform_hunt(request: HuntRequest, collected: Collected | None) -> int:
     enter_network(kind, dask)
 
     from splitbrain import catalog  # noqa: PLC0415
+    from splitbrain.analysis.coverage.coverage import Coverage  # noqa: PLC0415
+    from splitbrain.analysis.coverage.goals import Goal, goals_of  # noqa: PLC0415
     from splitbrain.cli.many_runs import show_search  # noqa: PLC0415
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
-    from splitbrain.coverage.coverage import Coverage  # noqa: PLC0415
-    from splitbrain.coverage.goals import Goal, goals_of  # noqa: PLC0415
-    from splitbrain.findings.earlier import locate_known_folder  # noqa: PLC0415
-    from splitbrain.hunt.hunt import Hunt  # noqa: PLC0415
-    from splitbrain.report.exports.hunt_ci_files import write_ci_files  # noqa: PLC0415
+    from splitbrain.engine.findings.earlier import locate_known_folder  # noqa: PLC0415
+    from splitbrain.engine.report.exports.hunt_ci_files import write_ci_files  # noqa: PLC0415
     from splitbrain.runs.preparation.plan import make_plan  # noqa: PLC0415
+    from splitbrain.search.hunt.hunt import Hunt  # noqa: PLC0415
 
     accepted_findings = _accepted_findings(request.accepted, system)
     _require_folders(request.summary, request.junit)
@@ -324,10 +324,10 @@ def _create_chooser(
     Where runs repeat exactly, a plan follows from its seed. On real nodes, it is chosen from what
     earlier runs have shown.
     """
-    from splitbrain.hunt.branches import Branches  # noqa: PLC0415
-    from splitbrain.hunt.plans import choose_plan_for_seed  # noqa: PLC0415
-    from splitbrain.planner.file_sweep import FileSweep  # noqa: PLC0415
-    from splitbrain.planner.planner import Planner  # noqa: PLC0415
+    from splitbrain.search.hunt.branches import Branches  # noqa: PLC0415
+    from splitbrain.search.hunt.plans import choose_plan_for_seed  # noqa: PLC0415
+    from splitbrain.search.planner.file_sweep import FileSweep  # noqa: PLC0415
+    from splitbrain.search.planner.planner import Planner  # noqa: PLC0415
 
     fixed_options = [name for name in _VARYING_OPTIONS if getattr(options, name) is not None]
     if kind.reproducible:
@@ -370,8 +370,8 @@ def _accepted_findings(file: Path | None, system: str) -> Sequence[AcceptedFindi
 
     file: the value of `--accepted`. If it is None, the default file is read if it exists.
     """
-    from splitbrain.findings.accepted import read_accepted  # noqa: PLC0415
-    from splitbrain.findings.mistakes import describe_likely_mistakes  # noqa: PLC0415
+    from splitbrain.engine.findings.accepted import read_accepted  # noqa: PLC0415
+    from splitbrain.engine.findings.mistakes import describe_likely_mistakes  # noqa: PLC0415
 
     if file is None and not ACCEPTED_FILE.exists():
         return ()
@@ -390,7 +390,7 @@ def _list_findings_to_recheck(
     they test the current build. A hunt that attaches to a running system skips the plans that would
     install the system.
     """
-    from splitbrain.findings.earlier import read_earlier_findings  # noqa: PLC0415
+    from splitbrain.engine.findings.earlier import read_earlier_findings  # noqa: PLC0415
 
     entries = [finding.as_known_finding() for finding in accepted]
     is_attached = hunt_plan.cluster_options.get("attach")
@@ -415,10 +415,10 @@ def _create_runner(
 ) -> Runner:
     """Return what performs the runs of a hunt on the cluster of its plans."""
     from splitbrain import catalog  # noqa: PLC0415
-    from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, make_serial_runner  # noqa: PLC0415
-    from splitbrain.hunt.trial import make_trial_call  # noqa: PLC0415
     from splitbrain.parallel.calls import open_executor  # noqa: PLC0415
     from splitbrain.parallel.clusters.pool import Pool  # noqa: PLC0415
+    from splitbrain.search.hunt.runner import ExecutorRunner, PoolRunner, make_serial_runner  # noqa: PLC0415
+    from splitbrain.search.hunt.trial import make_trial_call  # noqa: PLC0415
 
     kind = catalog.cluster_kind(plans[0].cluster)
     all_plans = (*plans, *(finding.plan for finding in search.known))

@@ -19,11 +19,11 @@ from typing import NoReturn
 
 from splitbrain.cli.output import say
 from splitbrain.cluster.embedded.network_namespace import fork_program
-from splitbrain.controller.hosts import RunHosts
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.durations import NS_PER_S, duration_text
+from splitbrain.engine.controller.hosts import RunHosts
+from splitbrain.engine.report.durations import NS_PER_S, duration_text
 from splitbrain.runs.hosts.held import Held, hold_hosts, resolve_cluster_name
 from splitbrain.runs.hosts.lingering import LingeringHosts, wait_until_done
 from splitbrain.runs.hosts.node_data import copy_node_data

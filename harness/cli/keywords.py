@@ -19,7 +19,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import Schedule
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.objectives import Objectives
-from splitbrain.store.reading import named
+from splitbrain.util.untrusted_files import named
 
 _PLUGIN_FLAGS = ("--system", "--workload", "--nemesis", "--checker", "--cluster")
 

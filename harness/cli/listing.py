@@ -17,10 +17,10 @@ from splitbrain.cluster.embedded.network_namespace import machine_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import VALID
 from splitbrain.core.value import Value
+from splitbrain.engine.report.terminal.listing import show_listing
+from splitbrain.engine.store.run_directory import COVERAGE, is_under_way
 from splitbrain.releases.cache import has_release
-from splitbrain.report.terminal.listing import show_listing
 from splitbrain.runs.preparation.local_files import require_release_source
-from splitbrain.store.run_directory import COVERAGE, is_under_way
 
 # The lists of plug-ins. Each maps to the catalog's name for that kind of plug-in.
 _ROLES = {
@@ -158,9 +158,9 @@ def _list_runs(store: Path, terms: Sequence[str], as_json: bool) -> int:
     A search for what happened in a run needs its coverage file. Runs of earlier releases have none,
     so it is written first, and the search is repeated.
     """
-    from splitbrain.report.terminal.listing import show_runs  # noqa: PLC0415
-    from splitbrain.web.listing import Listing  # noqa: PLC0415
-    from splitbrain.web.search import quoted  # noqa: PLC0415
+    from splitbrain.cli.web.listing import Listing  # noqa: PLC0415
+    from splitbrain.cli.web.search import quoted  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.listing import show_runs  # noqa: PLC0415
 
     search = " ".join(map(quoted, terms))
     listing = Listing(store)
@@ -184,8 +184,8 @@ def _list_runs(store: Path, terms: Sequence[str], as_json: bool) -> int:
 
 def _add_coverage(runs: Sequence[Path]) -> None:
     """Write the coverage files of those runs that have ended."""
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415 - slow to import
     from splitbrain.runs.execute import write_coverage  # noqa: PLC0415
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415 - slow to import
 
     click.echo(f"reading what happened in {len(runs):,} runs, once for each", err=True)
     for run in runs:

@@ -26,7 +26,7 @@ from splitbrain.cli.output import (
 from splitbrain.cluster.embedded.network_namespace import enter_program_network
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import BAD_USAGE, FAILED, UNKNOWN, VALID
-from splitbrain.plugins.heartbeat import HEARTBEAT
+from splitbrain.user_code.heartbeat import HEARTBEAT
 from splitbrain.util.signals import end_despite_threads, is_interruption, note_interruptions
 from splitbrain.version import __version__
 
@@ -73,7 +73,7 @@ def _report_error(error: BaseException) -> int:
         return say(usage_line(error), BAD_USAGE)
     if isinstance(error, HarnessError):
         return say(str(error), BAD_USAGE if isinstance(error, UsageError) else FAILED)
-    from splitbrain.plugins.calls import as_plugin_error  # noqa: PLC0415 - slow to import
+    from splitbrain.user_code.calls import as_plugin_error  # noqa: PLC0415 - slow to import
 
     if (mistake := as_plugin_error(error)) is not None:
         return say(str(mistake), BAD_USAGE)

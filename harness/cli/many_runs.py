@@ -11,17 +11,17 @@ from pathlib import Path
 
 from splitbrain.cli.output import console, ignoring_closed_pipe, say
 from splitbrain.core.errors import HarnessError
-from splitbrain.findings.quoted import quoted_anomaly
-from splitbrain.hunt.hunt import Hunt
-from splitbrain.hunt.runner import ExecutorRunner, PoolRunner, Runner
-from splitbrain.hunt.search import Search, search
+from splitbrain.engine.findings.quoted import quoted_anomaly
+from splitbrain.engine.report.terminal.many_runs import show_many_runs
+from splitbrain.engine.report.terminal.progress_line import ProgressLine
+from splitbrain.engine.report.terminal.short_summary import Example, show_short_summary
+from splitbrain.engine.store.summary_file import HuntedFailure, HuntSummary, Summary
+from splitbrain.formats.checking.check import show_path
 from splitbrain.parallel.clusters.pool import Pool
-from splitbrain.report.terminal.many_runs import show_many_runs
-from splitbrain.report.terminal.progress_line import ProgressLine
-from splitbrain.report.terminal.short_summary import Example, show_short_summary
-from splitbrain.store.summary_file import HuntedFailure, HuntSummary, Summary
+from splitbrain.search.hunt.hunt import Hunt
+from splitbrain.search.hunt.runner import ExecutorRunner, PoolRunner, Runner
+from splitbrain.search.hunt.search import Search, search
 from splitbrain.util.signals import collected_interrupts
-from splitbrain.verdicts.check import show_path
 
 
 def show_search(
@@ -79,7 +79,7 @@ def _load_example(summary: Summary) -> Example | None:
 
 
 def _write_page(summary: Path) -> None:
-    from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
+    from splitbrain.cli.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
 
     try:
         write_summary_page(summary)

@@ -1,6 +1,6 @@
 """The command `new`: creates a user-defined plug-in that runs at once.
 
-The files are copies of those in `splitbrain.templates`, with the user's name in place of the words
+The files are copies of those in `cli/templates`, with the user's name in place of the words
 "example" and "Example". The role is the kind of thing to create, such as "system".
 """
 
@@ -182,7 +182,9 @@ def _fill_template(template: str, name: str) -> str:
 
     Raises: UsageError if the name already has another meaning in the file.
     """
-    text = resources.files("splitbrain.templates").joinpath(template).read_text(encoding="utf-8")
+    text = (
+        resources.files("splitbrain.cli.templates").joinpath(template).read_text(encoding="utf-8")
+    )
     class_name = "".join(word[:1].upper() + word[1:] for word in re.split("[-_]", name))
     if re.search(rf"\b{class_name}\b", text):
         message = f"{class_name} is already used in the template"

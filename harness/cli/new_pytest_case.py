@@ -53,10 +53,10 @@ def new_test(
     _create_folder(folder)  # this fails now, instead of after minutes of shrinking
 
     # These imports come after `open_run`, which has entered the cluster's network.
+    from splitbrain.engine.store.needs_file import read_needs  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415
     from splitbrain.shrinking.pytest_case import function_name, regression_test  # noqa: PLC0415
     from splitbrain.shrinking.stored_run import named_symptom, symptom_to_shrink  # noqa: PLC0415
-    from splitbrain.store.needs_file import read_needs  # noqa: PLC0415
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
 
     result = show_path(path)  # loads the run with its verdicts, and prints nothing
 
@@ -97,7 +97,7 @@ def _find_symptom_of_finding(
 
     is_shrunk: whether the run in `result` was produced by shrinking.
     """
-    from splitbrain.findings.by_name import resolve_finding_argument  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_finding_argument  # noqa: PLC0415
 
     stored = resolve_finding_argument(store, name)
     if stored is None:
@@ -112,8 +112,8 @@ def _load_earlier_shrink(
     path: Path, symptom: Symptom, *, store: Path, trust: bool
 ) -> RunResult | None:
     """Return the run to which this one was shrunk earlier; None if the store has none."""
-    from splitbrain.store.needs_file import finished_shrink  # noqa: PLC0415
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
+    from splitbrain.engine.store.needs_file import finished_shrink  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415
 
     earlier = finished_shrink(store, path, symptom)
     if earlier is None:

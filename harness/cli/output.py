@@ -38,7 +38,7 @@ class Collected(list["RunResult"]):
 
 
 def _load_results(paths: Sequence[Path]) -> Collected:
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415
 
     return Collected(map(show_path, paths))
 
@@ -53,7 +53,7 @@ def print_json(result: RunResult, path: Path | None, collected: Collected | None
         # there.
         collected += [result] if path is None or path == result.path else _load_results([path])
         return
-    from splitbrain.report.exports.as_json import result_as_json  # noqa: PLC0415
+    from splitbrain.engine.report.exports.as_json import result_as_json  # noqa: PLC0415
 
     value = result_as_json(result) | {"path": None if path is None else str(path)}
     print_as_json(value)
@@ -75,7 +75,7 @@ def console(*, stderr: bool = False) -> Console:
 
 def say(line: str, code: int) -> int:
     """Print an escaped line on standard error, and return `code`, the caller's exit code."""
-    from splitbrain.report.safe_text import safe  # noqa: PLC0415
+    from splitbrain.engine.report.safe_text import safe  # noqa: PLC0415
 
     with suppress(OSError):  # if standard error is closed there is still the exit code
         click.echo(f"splitbrain: {safe(line)}", err=True)
@@ -84,7 +84,7 @@ def say(line: str, code: int) -> int:
 
 def print_line(line: str) -> None:
     """Print a line on standard output, with control characters escaped."""
-    from splitbrain.report.safe_text import safe  # noqa: PLC0415
+    from splitbrain.engine.report.safe_text import safe  # noqa: PLC0415
 
     with ignoring_closed_pipe():
         click.echo(safe(line))
@@ -123,7 +123,7 @@ class Results:
         verbose: bool = False,
         collected: Collected | None = None,
     ) -> None:
-        from splitbrain.report.exports.ci_files import CiFiles  # noqa: PLC0415
+        from splitbrain.engine.report.exports.ci_files import CiFiles  # noqa: PLC0415
 
         self.as_json = as_json
         self.files = CiFiles(summary, junit)
@@ -137,7 +137,7 @@ class Results:
             if self.as_json:
                 print_json(result, result.path, self.collected)
             else:
-                from splitbrain.report.terminal.console import show_result  # noqa: PLC0415
+                from splitbrain.engine.report.terminal.console import show_result  # noqa: PLC0415
 
                 show_result(console(), result, verbose=self.verbose)
         self.add_printed(result)
@@ -152,7 +152,7 @@ class Results:
         """Write the files, print a summary of several results, and return the exit code."""
         self.files.write()
         if not self.as_json:
-            from splitbrain.report.terminal.console import show_summary  # noqa: PLC0415
+            from splitbrain.engine.report.terminal.console import show_summary  # noqa: PLC0415
 
             with ignoring_closed_pipe():
                 show_summary(console(), self._results)

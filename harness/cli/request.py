@@ -69,7 +69,7 @@ class Request:
 
     def perform(self, collected: Collected | None = None) -> int:
         """Do what is asked, and return the exit code. collected: gets what `--json` would print."""
-        from splitbrain.plugins.calls import with_timeout  # noqa: PLC0415 - slow to import
+        from splitbrain.user_code.calls import with_timeout  # noqa: PLC0415 - slow to import
 
         if self.yes:
             os.environ["SPLITBRAIN_YES"] = "1"

@@ -285,9 +285,9 @@ class RunRequest(Request):
         """Return the name of the cluster that the run will use, without loading any user's code."""
         if self.cluster is not None or self.replay is None:
             return self.cluster or "embedded"
-        from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415
+        from splitbrain.engine.findings.by_name import resolve_run_argument  # noqa: PLC0415
+        from splitbrain.engine.store.run_archive import is_run_archive  # noqa: PLC0415
         from splitbrain.runs.replay import load_replay  # noqa: PLC0415
-        from splitbrain.store.run_archive import is_run_archive  # noqa: PLC0415
 
         if self.replay.is_file() and not is_run_archive(self.replay):
             return "replay"  # the file is an exported emulated machine
@@ -468,7 +468,7 @@ def _with_learned(plan: Plan, store: Path) -> Plan:
     """Return a plan with what hunts have learned about its system, and say what that is."""
     if not any(store.glob("*-hunt")):  # the planner takes long to import
         return plan
-    from splitbrain.planner.learned import with_learned  # noqa: PLC0415
+    from splitbrain.search.planner.learned import with_learned  # noqa: PLC0415
 
     plan, used = with_learned(plan, store)
     if used:
@@ -485,7 +485,7 @@ def _finding_or_run(finding: str | None, store: Path) -> tuple[str | None, Path 
 
     if finding is None or any(built_in.name == finding for built_in in catalog.findings()):
         return finding, None
-    from splitbrain.findings.by_name import run_of_finding  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import run_of_finding  # noqa: PLC0415
 
     if (run := run_of_finding(store, finding)) is None:
         return finding, None
@@ -496,9 +496,9 @@ def _finding_or_run(finding: str | None, store: Path) -> tuple[str | None, Path 
 def _load_repeated_run(source: Path, store: Path, *, trust: bool) -> RepeatedRun:
     """Read the run of `--replay`, once the user trusts it."""
     from splitbrain.cli.trust import trust_machine, trust_plans  # noqa: PLC0415
-    from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.store.run_archive import is_run_archive  # noqa: PLC0415
     from splitbrain.runs.replay import load_replay  # noqa: PLC0415
-    from splitbrain.store.run_archive import is_run_archive  # noqa: PLC0415
 
     if source.is_file() and not is_run_archive(source):
         from splitbrain.runs.emulator.machine_export import import_machine, require_export  # noqa: PLC0415
@@ -514,8 +514,8 @@ def _load_repeated_run(source: Path, store: Path, *, trust: bool) -> RepeatedRun
 def _can_replay_exactly(repeated: RepeatedRun, options: PlanOptions, *, trust: bool) -> bool:
     """Return whether a run can be repeated in its own emulated machine; if not, say why."""
     from splitbrain.cluster.replay.own_machine import OwnMachine  # noqa: PLC0415
+    from splitbrain.engine.store.seal import is_sealed  # noqa: PLC0415
     from splitbrain.runs.preparation.plan import PlanOptions  # noqa: PLC0415
-    from splitbrain.store.seal import is_sealed  # noqa: PLC0415
 
     machine = OwnMachine.of(repeated.path)
     if machine is None:
@@ -533,9 +533,9 @@ def _can_replay_exactly(repeated: RepeatedRun, options: PlanOptions, *, trust: b
 
 
 def _replay_exactly(repeated: RepeatedRun, store: Path, results: Results, repetitions: int) -> int:
-    from splitbrain.report.null_monitor import NullMonitor  # noqa: PLC0415
-    from splitbrain.report.terminal.live import LiveReport  # noqa: PLC0415
-    from splitbrain.runs.emulator.time_travel import replay_exactly  # noqa: PLC0415
+    from splitbrain.cli.time_travel import replay_exactly  # noqa: PLC0415
+    from splitbrain.engine.report.null_monitor import NullMonitor  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.live import LiveReport  # noqa: PLC0415
     from splitbrain.runs.repeat import repeat_if_invalid  # noqa: PLC0415
 
     with LiveReport(
@@ -575,11 +575,11 @@ def _naming_file(file: object) -> Iterator[None]:
 def _run_seeds(plan: Plan, request: RunRequest, results: Results) -> int:
     """Simulate consecutive seeds, and show failures with commands to reproduce them."""
     from splitbrain.cli.many_runs import show_search  # noqa: PLC0415
-    from splitbrain.hunt.campaign import Campaign  # noqa: PLC0415
-    from splitbrain.hunt.runner import ExecutorRunner  # noqa: PLC0415
     from splitbrain.parallel.calls import open_executor  # noqa: PLC0415
     from splitbrain.runs.early_stop import require_early_stop_support  # noqa: PLC0415
     from splitbrain.runs.preparation.prepare import prepare  # noqa: PLC0415
+    from splitbrain.search.hunt.campaign import Campaign  # noqa: PLC0415
+    from splitbrain.search.hunt.runner import ExecutorRunner  # noqa: PLC0415
 
     prepared = prepare(plan)  # reports errors once, before anything is started
     for warning in prepared.warnings:
@@ -626,7 +626,7 @@ def _run_seeds(plan: Plan, request: RunRequest, results: Results) -> int:
 
 def _command_to_repeat(request: RunRequest) -> str:
     """Return a command line that does the same, without the seed."""
-    from splitbrain.report.commands import command_line  # noqa: PLC0415
+    from splitbrain.engine.report.commands import command_line  # noqa: PLC0415
 
     words = ["run"]
     for flag, value in request.given.items():

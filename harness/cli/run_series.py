@@ -25,8 +25,8 @@ from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.exit_code import FAILED, UNKNOWN, code_after_mistake, worst_code
 from splitbrain.core.rules import Rule
 from splitbrain.core.run import Monitor, Plan, RunResult
-from splitbrain.report.terminal.debug_log import DebugLog
-from splitbrain.report.terminal.live import LiveReport
+from splitbrain.engine.report.terminal.debug_log import DebugLog
+from splitbrain.engine.report.terminal.live import LiveReport
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import detect_unfit_service
 from splitbrain.runs.hosts.kept_hosts import keeping_hosts, move_to_kept_hosts, release_hosts
@@ -157,10 +157,10 @@ class RunSeries:
     ) -> Iterator[Sequence[_AwaitRun]]:
         """Submit all plans to a pool, and yield for each a function that waits for its run."""
         from splitbrain.cli.many_runs import show_clusters  # noqa: PLC0415 - slow for a single run
+        from splitbrain.engine.report.terminal.progress_line import ProgressLine  # noqa: PLC0415
         from splitbrain.parallel.calls import ExecutorLostError, WorkerDiedError  # noqa: PLC0415
         from splitbrain.parallel.clusters.call import NoHostsError  # noqa: PLC0415
         from splitbrain.parallel.clusters.pool import PendingRun, Pool  # noqa: PLC0415
-        from splitbrain.report.terminal.progress_line import ProgressLine  # noqa: PLC0415
 
         def wait(pool: Pool, index: int, pending: PendingRun, _: ExitStack) -> _Performed | _Lost:
             # `say` prints the message, and returns the exit code that it was given.

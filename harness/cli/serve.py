@@ -31,7 +31,7 @@ def serve(store: Path, port: int, all_users: bool) -> int:
     try:
         import uvicorn  # noqa: PLC0415
 
-        from splitbrain.web.server import HOST, StoreServer, restrict_to_own_user  # noqa: PLC0415
+        from splitbrain.cli.web.server import HOST, StoreServer, restrict_to_own_user  # noqa: PLC0415
     except ModuleNotFoundError as error:
         raise UsageError(f"serve needs {error.name}: pip install 'splitbrain[web]'") from error
     with socket.socket() as listener:

@@ -65,9 +65,9 @@ def shell(
     """
     from splitbrain.cli.trust import trust_machine  # noqa: PLC0415
     from splitbrain.cluster.shell import Request, attach  # noqa: PLC0415
-    from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.store.run_directory import OWN_MACHINE  # noqa: PLC0415
     from splitbrain.runs.hosts.held import connect_to_holders  # noqa: PLC0415
-    from splitbrain.store.run_directory import OWN_MACHINE  # noqa: PLC0415
 
     at_s = None if at is None else seconds_of(at)
     if at_s is not None and not 0 <= at_s < 10**9:
@@ -99,7 +99,7 @@ def shell(
         message = f"{path} has no emulated machine, and {problem}"
         raise UsageError(message, advice="run it with --keep, or with --cluster replay")
     trust_machine(path, trust=trust)
-    from splitbrain.runs.emulator.time_travel import replay_until  # noqa: PLC0415 - slow to import
+    from splitbrain.cli.time_travel import replay_until  # noqa: PLC0415 - slow to import
 
     with replay_until(path, node, at_s, partial(say, code=0)) as connection:
         return attach(connection, Request(node, command, terminal))

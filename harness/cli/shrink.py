@@ -74,15 +74,15 @@ def shrink(
     path, plan = open_run(store, run, trust=trust, cluster="embedded" if try_embedded else None)
 
     from splitbrain.cli.shrink_progress import shrink_with_progress  # noqa: PLC0415
-    from splitbrain.findings.by_name import resolve_finding_argument  # noqa: PLC0415
-    from splitbrain.report.terminal.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_finding_argument  # noqa: PLC0415
+    from splitbrain.engine.report.terminal.shrunk import show_shrunk, shrunk_as_json  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415
     from splitbrain.shrinking.stored_run import (  # noqa: PLC0415
         failures_on_hosts,
         named_symptom,
         require_hosts,
         symptom_to_shrink,
     )
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415
 
     if try_embedded:
         require_hosts(path)  # fail now, not after the search, if the system cannot run on hosts
@@ -132,8 +132,8 @@ def open_run(
     that may restart the whole command as root of a user namespace.
     """
     from splitbrain.cli.trust import trust_plans  # noqa: PLC0415
-    from splitbrain.findings.by_name import resolve_run_argument  # noqa: PLC0415
-    from splitbrain.store.run_directory import load_run  # noqa: PLC0415
+    from splitbrain.engine.findings.by_name import resolve_run_argument  # noqa: PLC0415
+    from splitbrain.engine.store.run_directory import load_run  # noqa: PLC0415
     from splitbrain.util.resource_limits import USUAL, within  # noqa: PLC0415
 
     path = resolve_run_argument(store, name)

@@ -6,9 +6,9 @@ from rich.console import Console
 
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Shrunk
-from splitbrain.report.commands import command_line, short_path
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.terminal.progress_line import ProgressLine
+from splitbrain.engine.report.commands import command_line, short_path
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.terminal.progress_line import ProgressLine
 from splitbrain.shrinking import stored_run
 
 

@@ -29,9 +29,9 @@ from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
 from splitbrain.core.script import Script
 from splitbrain.core.spec_changes import describe_changes
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.store.run_directory import read_resolved, read_schedule
-from splitbrain.store.seal import is_sealed, is_unsealed_run, seal
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.store.run_directory import read_resolved, read_schedule
+from splitbrain.engine.store.seal import is_sealed, is_unsealed_run, seal
 
 _HARMLESS_TEXT = re.compile(r"[\w-]*|[\w.-]+=(on|off|\d+)|v?\d+(\.\d[\w+-]*)+", re.ASCII)
 """A name in the catalogue, a switch such as fsync=off, or a version: no path, host or command."""

@@ -16,7 +16,7 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.host import Host
 from splitbrain.core.optional_members import with_defaults
 from splitbrain.core.value import Value
-from splitbrain.plugins.calls import supervision
+from splitbrain.user_code.calls import supervision
 
 PYTHON = "/usr/bin/python3"
 FOLDER = "/usr/local/lib/splitbrain"

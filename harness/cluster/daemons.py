@@ -46,7 +46,7 @@ from splitbrain.core.host import Host
 from splitbrain.core.start_order import awaited_daemons, stop_order
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import located_error
+from splitbrain.user_code.tracebacks import located_error
 from splitbrain.util.polling import pause_after, shorten_early_pause, wait_until
 
 logger = logging.getLogger(__name__)

@@ -270,7 +270,7 @@ class AgentThreads(HostFacet[_Job]):
 
     def _start_reading(self, node: str, description: Mapping[str, Any]) -> Future[Program]:
         """Start a thread that finds the places of a program, and downloads it if necessary."""
-        from splitbrain.symbols.program import RemoteFile, cached_program  # noqa: PLC0415 - slow
+        from splitbrain.analysis.symbols.program import RemoteFile, cached_program  # noqa: PLC0415 - slow
 
         def make_remote_file(file: Mapping[str, Any]) -> RemoteFile:
             fetch = partial(self._fetch, node, file["path"], file["bytes"], file["digest"])

@@ -2,7 +2,7 @@
 
 A member is an annotated attribute or a public method of such a class. Its type, default and
 docstring are written only there. `members_of` reads them for the checks of users' classes
-(`plugins/adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
+(`user_code/adapter.py`) and for the tables of the manual. What a type cannot say, such as a time
 limit, is in a `MemberSpec`.
 
 For example, `name: Annotated[str, STRICT]` declares an attribute whose type is enforced, and
@@ -31,7 +31,7 @@ from typing import Annotated, Any, TypeIs, cast, get_args, get_origin, get_proto
 
 
 class Duration(Enum):
-    """How long a method may take; `plugins/calls.py` has the numbers."""
+    """How long a method may take; `user_code/calls.py` has the numbers."""
 
     USUAL = auto()
     WHILE_COMPUTING = auto()
@@ -76,8 +76,8 @@ class MemberSpec:
     undoes_faults: bool = False
     """Whether it undoes faults, and so keeps its full time limit when the run is being stopped."""
     is_guarded: bool = True
-    """Whether `plugins/calls.py` guards each call, that is, limits its time and checks its result.
-    If not, the code that calls the method must itself run under such a guard."""
+    """Whether `user_code/calls.py` guards each call, that is, limits its time and checks its
+    result. If not, the code that calls the method must itself run under such a guard."""
 
     def __call__[F: Callable[..., object]](self, function: F) -> F:
         """Register this spec for the decorated method, which stays unchanged."""

@@ -29,12 +29,12 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical, from_canonical, quoted, quoted_value
+from splitbrain.engine.store.parquet import write_parquet
 from splitbrain.formats.edn_value import NULL, TUPLE, write_edn
 from splitbrain.formats.header import COMMENT, Header, first_writes, unusual_facts
 from splitbrain.formats.pairing import OPERATIONS_WITHOUT_RESULT
 from splitbrain.formats.time_order import looks_like_concatenated_logs
 from splitbrain.formats.transactions import MICRO_KEYWORDS, TRANSACTION, TRANSFER, is_transaction
-from splitbrain.store.parquet import write_parquet
 from splitbrain.util.plurals import count_text
 
 _KEYS_SHOWN = 10

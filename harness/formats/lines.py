@@ -9,7 +9,7 @@ from typing import IO, NoReturn
 import numpy as np
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
-from splitbrain.store.parquet import require_file
+from splitbrain.engine.store.parquet import require_file
 
 FILE_LIMIT_BYTES = 2 * 1024**3
 LINE_LIMIT_BYTES = 16 * 1024**2

@@ -29,8 +29,8 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.core.workload import Load
 from splitbrain.generators.base import Step
-from splitbrain.plugins.tracebacks import definition_location, located_error, source_location
-from splitbrain.plugins.unawaited import needs_await, noticing
+from splitbrain.user_code.tracebacks import definition_location, located_error, source_location
+from splitbrain.user_code.unawaited import needs_await, noticing
 
 SHORTEST_SLEEP_NS = 1_000_000
 """Time must pass in a loop that only sleeps, or a simulated run would never end."""

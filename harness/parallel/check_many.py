@@ -12,11 +12,11 @@ from pathlib import Path
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import RunResult
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path
 from splitbrain.formats.read import read_logs_of_clients
 from splitbrain.formats.time_order import CoarseTimesError
 from splitbrain.util.resource_limits import within
-from splitbrain.verdicts.check import check_path
-from splitbrain.verdicts.options import CheckOptions
 
 _NUMBER = re.compile(r"\d+")
 

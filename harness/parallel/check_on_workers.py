@@ -7,10 +7,10 @@ from functools import partial
 from pathlib import Path
 
 from splitbrain.core.run import RunResult
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path
 from splitbrain.parallel.calls import Job, open_executor, run_calls
-from splitbrain.plugins.portable_files import Files, files_of, require_relative, write_files
-from splitbrain.verdicts.check import check_path
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.user_code.portable_files import Files, files_of, require_relative, write_files
 
 Judged = tuple[Path, Callable[[], RunResult]]
 """A path with a function that returns its result, or raises what `check_path` raises."""

@@ -243,8 +243,8 @@ def _find_explanation(
 
     `assert run.valid, run.explanation` quotes the explanation, and `assert run` only the repr.
     """
-    from splitbrain.report.terminal.brief import brief_run  # noqa: PLC0415
-    from splitbrain.verdicts.check import show_path  # noqa: PLC0415 - keeps pytest quick
+    from splitbrain.engine.report.terminal.brief import brief_run  # noqa: PLC0415
+    from splitbrain.formats.checking.check import show_path  # noqa: PLC0415 - keeps pytest quick
 
     text = _collapse_spaces(message)  # pytest indents the message
     matches = [outcome for outcome in outcomes if _collapse_spaces(outcome.explanation) in text]

@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from splitbrain.core.run import RunResult
-from splitbrain.report.commands import short_path
-from splitbrain.report.glyphs import UNICODE
+from splitbrain.engine.report.commands import short_path
+from splitbrain.engine.report.glyphs import UNICODE
 
 _CRASH = re.compile(r"the checker crashed: (?P<error>.*?)( \([^()]*, line \d+\))?")
 _CALL = re.compile(r"(?P<file>.+?\.py):(?P<number>\d+) in (?P<function>\S+): (?P<code>.*)")

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.report.commands import short_path
-from splitbrain.report.terminal.brief import fitted, rows_of
+from splitbrain.engine.report.commands import short_path
+from splitbrain.engine.report.terminal.brief import fitted, rows_of
 from splitbrain.util.masking import learn_environment, mask_text
 
 ROWS = 30

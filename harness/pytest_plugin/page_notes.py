@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from splitbrain.core.errors import HarnessError
-from splitbrain.plugins.tracebacks import error_text
 from splitbrain.pytest_plugin.own_output import Line, OutputListener
 from splitbrain.pytest_plugin.repeats import SEED_FIXTURE
+from splitbrain.user_code.tracebacks import error_text
 
 if TYPE_CHECKING:
-    from splitbrain.store.recorded_tests import OwnOutput, RecordedTest, SourceExcerpt
+    from splitbrain.engine.store.recorded_tests import OwnOutput, RecordedTest, SourceExcerpt
 
 TEXT_LIMIT = 40_000
 """Of a longer traceback or captured output, the end is kept."""
@@ -95,8 +95,8 @@ def note_report(
 def _store(run: Path, test: RecordedTest, listener: OutputListener, has_output: bool) -> None:
     from msgspec import structs  # noqa: PLC0415 - keeps pytest quick
 
-    from splitbrain.report.page.tests_header import update_page  # noqa: PLC0415
-    from splitbrain.store.recorded_tests import append_test  # noqa: PLC0415
+    from splitbrain.engine.report.page.tests_header import update_page  # noqa: PLC0415
+    from splitbrain.engine.store.recorded_tests import append_test  # noqa: PLC0415
 
     output = tuple(_date_output([*listener.lines], run)) if has_output else ()
     dropped = max(0, listener.count - len(output))
@@ -106,7 +106,7 @@ def _store(run: Path, test: RecordedTest, listener: OutputListener, has_output: 
 
 def _date_output(lines: Iterable[Line], run: Path) -> Iterator[OwnOutput]:
     from splitbrain.analysis.log_levels import guess_level  # noqa: PLC0415
-    from splitbrain.store.recorded_tests import OwnOutput  # noqa: PLC0415 - keeps pytest quick
+    from splitbrain.engine.store.recorded_tests import OwnOutput  # noqa: PLC0415 - keeps pytest quick
 
     simulated_us = None
     for line in lines:
@@ -120,7 +120,7 @@ def _describe_test(
     report: pytest.TestReport, item: pytest.Item, error: BaseException | None
 ) -> RecordedTest:
     from splitbrain.core.script import SourceLine  # noqa: PLC0415 - keeps pytest quick
-    from splitbrain.store.recorded_tests import RecordedTest  # noqa: PLC0415
+    from splitbrain.engine.store.recorded_tests import RecordedTest  # noqa: PLC0415
 
     outcome: str = report.outcome
     if report.skipped and hasattr(report, "wasxfail"):
@@ -179,7 +179,7 @@ def _read_message(report: pytest.TestReport, error: BaseException | None) -> str
 
 
 def _read_source(function: object) -> SourceExcerpt | None:
-    from splitbrain.store.recorded_tests import SourceExcerpt  # noqa: PLC0415 - keeps pytest quick
+    from splitbrain.engine.store.recorded_tests import SourceExcerpt  # noqa: PLC0415 - keeps pytest quick
 
     try:
         original = inspect.unwrap(function)  # type: ignore[arg-type]

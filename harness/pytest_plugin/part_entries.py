@@ -10,10 +10,10 @@ from splitbrain.core.objectives import ObjectiveResult
 from splitbrain.core.rules import AppliedRule
 from splitbrain.core.script import CheckpointResult
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.suite import NO_HISTORY, SuiteEntry, drop_routine_checkers
+from splitbrain.engine.report.warnings import format_warning
 from splitbrain.pytest_plugin.suite_entries import list_own_checkers
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.suite import NO_HISTORY, SuiteEntry, drop_routine_checkers
-from splitbrain.report.warnings import format_warning
 
 
 @dataclass

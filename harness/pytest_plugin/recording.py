@@ -12,7 +12,7 @@ import pytest
 from splitbrain.pytest_plugin.lost_errors import FollowedRaise
 
 if TYPE_CHECKING:
-    from splitbrain.report.suite import SuiteEntry
+    from splitbrain.engine.report.suite import SuiteEntry
 
 
 @dataclass(eq=False, kw_only=True)

@@ -14,7 +14,7 @@ import pytest
 from splitbrain.util.plurals import count_text
 
 if TYPE_CHECKING:
-    from splitbrain.report.suite import SuiteTest
+    from splitbrain.engine.report.suite import SuiteTest
 
 OPTION = "--splitbrain-repeat"
 SEED_FIXTURE = "_splitbrain_seed"
@@ -76,7 +76,7 @@ def _merge(
     """Return the repetition with the worst outcome and the lowest seed, with the runs of all."""
     from msgspec import structs  # noqa: PLC0415 - keeps pytest quick
 
-    from splitbrain.report.suite import OUTCOMES  # noqa: PLC0415
+    from splitbrain.engine.report.suite import OUTCOMES  # noqa: PLC0415
 
     seeds = sorted(by_seed, key=lambda seed: (OUTCOMES.index(by_seed[seed].outcome), seed))
     tests = [by_seed[seed] for seed in seeds]

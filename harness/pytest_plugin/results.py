@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.core.history import History
     from splitbrain.core.run import RunResult
     from splitbrain.core.verdict import Status, Verdict
-    from splitbrain.store.summary_file import HuntedFailure, HuntSummary
+    from splitbrain.engine.store.summary_file import HuntedFailure, HuntSummary
 
 
 MARGIN = 14
@@ -80,8 +80,8 @@ class Checked(Watched):
     @property
     def explanation(self) -> str:
         """A short report that explains the verdict. pytest's summary quotes the first line."""
+        from splitbrain.engine.report.terminal.brief import brief_run  # noqa: PLC0415 - only if a test fails
         from splitbrain.pytest_plugin.checker_crash import split_tracebacks  # noqa: PLC0415
-        from splitbrain.report.terminal.brief import brief_run  # noqa: PLC0415 - only if a test fails
 
         result, traceback_lines = split_tracebacks(self.result)
         report = brief_run(result, self.width, rows_taken=len(traceback_lines))
@@ -90,8 +90,8 @@ class Checked(Watched):
     @property
     def report(self) -> str:
         """The whole report as plain text."""
+        from splitbrain.engine.report.terminal.console import show_result  # noqa: PLC0415 - only if a test fails
         from splitbrain.pytest_plugin.checker_crash import split_tracebacks  # noqa: PLC0415
-        from splitbrain.report.terminal.console import show_result  # noqa: PLC0415 - only if a test fails
 
         result, traceback_lines = split_tracebacks(self.result)
         report = _capture_report(partial(show_result, verbose=True), result, self.width)
@@ -99,8 +99,8 @@ class Checked(Watched):
 
     @property
     def _headline(self) -> str:
-        from splitbrain.report.glyphs import UNICODE  # noqa: PLC0415
-        from splitbrain.report.run_overview import why  # noqa: PLC0415 - only if a test fails
+        from splitbrain.engine.report.glyphs import UNICODE  # noqa: PLC0415
+        from splitbrain.engine.report.run_overview import why  # noqa: PLC0415 - only if a test fails
 
         reason = why(self.result, UNICODE)
         return f"{self.status.value}: {reason}" if reason else self.status.value
@@ -135,20 +135,20 @@ class Hunted(Watched):
     @property
     def explanation(self) -> str:
         """A short report of the findings. pytest's summary quotes the first line."""
-        from splitbrain.report.terminal.brief import brief_hunt  # noqa: PLC0415 - only if it fails
+        from splitbrain.engine.report.terminal.brief import brief_hunt  # noqa: PLC0415 - only if it fails
 
         return f"{self._headline}\n{brief_hunt(self.summary, self.store, self.width)}"
 
     @property
     def report(self) -> str:
         """The whole report as plain text."""
-        from splitbrain.report.terminal.many_runs import show_many_runs  # noqa: PLC0415 - only if it fails
+        from splitbrain.engine.report.terminal.many_runs import show_many_runs  # noqa: PLC0415 - only if it fails
 
         return f"{self._headline}\n{_capture_report(show_many_runs, self.summary, self.width)}"
 
     @property
     def _headline(self) -> str:
-        from splitbrain.report.findings import add_caveats  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.engine.report.findings import add_caveats  # noqa: PLC0415 - keeps pytest quick
 
         if names := [finding.name or finding.anomaly for finding in self.findings]:
             return add_caveats(f"found {', '.join(names)}", self.summary)

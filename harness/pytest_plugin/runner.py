@@ -35,8 +35,8 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.pytest_plugin.steps.block import Block
     from splitbrain.pytest_plugin.steps.cluster import LiveCluster
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
+    from splitbrain.search.sweep.witness import Witness
     from splitbrain.shrinking.recheck import Recheck
-    from splitbrain.sweep.witness import Witness
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
@@ -129,7 +129,7 @@ class Runner:
 
         An interruption is raised when the context ends, so results must be recorded within it.
         """
-        from splitbrain.plugins.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.user_code.heartbeat import HEARTBEAT  # noqa: PLC0415 - keeps pytest quick
 
         exempt_from_freezing()  # the test may have imported freezegun only just now
         with (

@@ -11,8 +11,8 @@ from splitbrain.core.script import CheckpointResult, SourceLine
 from splitbrain.pytest_plugin.part_entries import PartEntries
 
 if TYPE_CHECKING:
+    from splitbrain.engine.report.suite import SuiteEntry
     from splitbrain.pytest_plugin.steps.block import Block
-    from splitbrain.report.suite import SuiteEntry
 
 __tracebackhide__ = True
 

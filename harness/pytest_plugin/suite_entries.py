@@ -19,19 +19,24 @@ from splitbrain.core.fault_impact import measure_impact
 from splitbrain.core.guarantee import CheckedLevel
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
-from splitbrain.report.explanation.account import Account
-from splitbrain.report.explanation.sentence import sentence
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import chosen_settings, names_text
-from splitbrain.report.objectives import read_objective_results, select_worst_results
-from splitbrain.report.run_overview import why
-from splitbrain.report.subject import subject_of
-from splitbrain.report.suite import NO_HISTORY, SuiteEntry, drop_routine_checkers, merge_entries
-from splitbrain.report.summary_text import counts_text, warning_lines
-from splitbrain.report.warnings import all_warnings
-from splitbrain.store.summary_file import HuntSummary
+from splitbrain.engine.report.explanation.account import Account
+from splitbrain.engine.report.explanation.sentence import sentence
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.headline import chosen_settings, names_text
+from splitbrain.engine.report.objectives import read_objective_results, select_worst_results
+from splitbrain.engine.report.run_overview import why
+from splitbrain.engine.report.subject import subject_of
+from splitbrain.engine.report.suite import (
+    NO_HISTORY,
+    SuiteEntry,
+    drop_routine_checkers,
+    merge_entries,
+)
+from splitbrain.engine.report.summary_text import counts_text, warning_lines
+from splitbrain.engine.report.warnings import all_warnings
+from splitbrain.engine.store.summary_file import HuntSummary
+from splitbrain.formats.checking.check import show_path
 from splitbrain.util.plurals import count_text
-from splitbrain.verdicts.check import show_path
 
 
 def summarize_runs(
@@ -99,7 +104,7 @@ def _summarize_series(results: Sequence[RunResult], summary_path: Path) -> Suite
 
 def summarize_hunt(summary: HuntSummary, summary_path: Path | None, seed: int) -> SuiteEntry:
     """Return the entry of a hunt."""
-    from splitbrain.report.overview import hunt_overview  # noqa: PLC0415 - a run needs no hunts
+    from splitbrain.engine.report.overview import hunt_overview  # noqa: PLC0415 - a run needs no hunts
 
     overview = hunt_overview(summary, None, UNICODE)
     findings = [finding for finding in summary.failures if finding.accepted is None]

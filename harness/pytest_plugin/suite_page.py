@@ -14,11 +14,11 @@ from pathlib import Path
 from urllib.parse import quote
 
 from splitbrain.core.errors import HarnessError, StoreError
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.html import asset, html
-from splitbrain.report.objectives import describe_objectives
-from splitbrain.report.page import PAGE
-from splitbrain.report.suite import (
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.html import asset, html
+from splitbrain.engine.report.objectives import describe_objectives
+from splitbrain.engine.report.page import PAGE
+from splitbrain.engine.report.suite import (
     SuiteEntry,
     SuiteTest,
     describe_outcomes,
@@ -27,10 +27,10 @@ from splitbrain.report.suite import (
     list_guarantees,
     list_totals,
 )
-from splitbrain.store.run_copy import link_run
-from splitbrain.store.run_directory import RunDirectory
-from splitbrain.store.summary_file import HuntedFailure, read_summary
-from splitbrain.store.sweep_file import SWEEP_FILE
+from splitbrain.engine.store.run_copy import link_run
+from splitbrain.engine.store.run_directory import RunDirectory
+from splitbrain.engine.store.summary_file import HuntedFailure, read_summary
+from splitbrain.engine.store.sweep_file import SWEEP_FILE
 from splitbrain.util.private_folder import make_private_folder
 
 INDEX = "index.html"
@@ -41,7 +41,7 @@ _INTERRUPTED = 2
 """pytest's exit code after Ctrl-C, and after errors in the collection."""
 # Marks an index that splitbrain wrote, so that somebody else's index.html is never overwritten.
 _SIGNATURE = b'<meta name="generator" content="splitbrain">'
-_RUN_PAGE = "splitbrain.report.page"
+_RUN_PAGE = "splitbrain.engine.report.page"
 _LINK_BACK = b'<a id="suite" href="%s">all tests</a>'
 _OUTCOME_STYLES = {"passed": "valid", "failed": "invalid"}
 
@@ -186,7 +186,7 @@ def _bring_summary(source: Path, store: Path) -> Path:
     source: the file that sums up many runs, such as a hunt's. Like a run, it lies two levels below
     its store, at STORE/FOLDER/NAME.
     """
-    from splitbrain.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
+    from splitbrain.cli.web.summary_page import write_summary_page  # noqa: PLC0415 - slow to import
 
     _, summary = read_summary(source)
     for group in summary.failures:

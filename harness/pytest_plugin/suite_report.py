@@ -13,16 +13,16 @@ from rich.console import Console
 
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.commands import command_line, short_path
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.suite import SuiteTest, sort_failures_first
+from splitbrain.engine.report.terminal.screen import command_lines
+from splitbrain.engine.report.terminal.suite_table import LEAST_WIDTH, show_suite
+from splitbrain.engine.report.warnings import FULL_CELLS
+from splitbrain.engine.store.sweep_file import SWEEP_FILE
 from splitbrain.pytest_plugin import repeats
 from splitbrain.pytest_plugin.suite_page import write_suite_page
 from splitbrain.pytest_plugin.suite_store import choose_index_store
-from splitbrain.report.commands import command_line, short_path
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.suite import SuiteTest, sort_failures_first
-from splitbrain.report.terminal.screen import command_lines
-from splitbrain.report.terminal.suite_table import LEAST_WIDTH, show_suite
-from splitbrain.report.warnings import FULL_CELLS
-from splitbrain.store.sweep_file import SWEEP_FILE
 
 WARNING_LINES_PER_TEST = 10
 """The limit without `-v`. A test may make hundreds of runs."""

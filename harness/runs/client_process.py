@@ -6,17 +6,17 @@ from socket import socket
 import msgspec
 
 from splitbrain import catalog
-from splitbrain.controller.clients.client_process import (
+from splitbrain.core.client import with_addresses
+from splitbrain.core.errors import ERRORS_AND_EXITS, HarnessError
+from splitbrain.core.journal import encode
+from splitbrain.engine.controller.clients.client_process import (
     Assignment,
     Ready,
     end_process,
     ignore_signals,
     serve_clients,
 )
-from splitbrain.controller.clients.completion import describe_exception
-from splitbrain.core.client import with_addresses
-from splitbrain.core.errors import ERRORS_AND_EXITS, HarnessError
-from splitbrain.core.journal import encode
+from splitbrain.engine.controller.clients.completion import describe_exception
 from splitbrain.runs.preparation.local_files import use_home
 
 

@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from splitbrain.controller.control import Control
-from splitbrain.controller.experiment import Experiment
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import operation_from_records
@@ -22,8 +20,10 @@ from splitbrain.core.journal import Complete, Invoke, JournalSource, Record
 from splitbrain.core.operation import Operation
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import merge_facts
-from splitbrain.store.run_directory import MemoryRun, RunDirectory
-from splitbrain.verdicts.judge import STREAMED
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.experiment import Experiment
+from splitbrain.engine.store.run_directory import MemoryRun, RunDirectory
+from splitbrain.engine.verdicts.judge import STREAMED
 
 if TYPE_CHECKING:
     from splitbrain.checkers.registers.linearizability.stream import RegisterStream

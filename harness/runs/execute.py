@@ -13,12 +13,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.controller.clients.completion import one_line
-from splitbrain.controller.control import SIGNAL_REASON, Control
-from splitbrain.controller.evidence.stall_detector import reporting_stalls
-from splitbrain.controller.experiment import Experiment, RunOutcome
-from splitbrain.controller.hosts import FreshHosts, RunHosts
-from splitbrain.controller.lifecycle import Lifecycle
+from splitbrain.analysis.coverage.coverage import RunCoverage
+from splitbrain.analysis.coverage.goals import goals_in, reached
 from splitbrain.core.errors import HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
@@ -29,31 +25,35 @@ from splitbrain.core.run import Activity, Monitor, Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.verdict import Status
-from splitbrain.coverage.coverage import RunCoverage
-from splitbrain.coverage.goals import goals_in, reached
-from splitbrain.plugins.calls import with_timeout
-from splitbrain.plugins.debug_clock import DEBUG_CLOCK
-from splitbrain.plugins.tracebacks import located_error
-from splitbrain.report.page import PAGE
-from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
-from splitbrain.runs.early_stop import make_early_stop, require_early_stop_support
-from splitbrain.runs.hosts.kept_hosts import move_to_kept_hosts
-from splitbrain.runs.late_stop import LateStop
-from splitbrain.runs.preparation.prepare import Prepared, prepare
-from splitbrain.runs.run_log import logging_to
-from splitbrain.store.dump_file import long_dumps
-from splitbrain.store.journal_file import append_to_finished
-from splitbrain.store.result_file import RESULT, result_to_value
-from splitbrain.store.run_directory import (
+from splitbrain.engine.controller.clients.completion import one_line
+from splitbrain.engine.controller.control import SIGNAL_REASON, Control
+from splitbrain.engine.controller.evidence.stall_detector import reporting_stalls
+from splitbrain.engine.controller.experiment import Experiment, RunOutcome
+from splitbrain.engine.controller.hosts import FreshHosts, RunHosts
+from splitbrain.engine.controller.lifecycle import Lifecycle
+from splitbrain.engine.report.page import PAGE
+from splitbrain.engine.store.dump_file import long_dumps
+from splitbrain.engine.store.journal_file import append_to_finished
+from splitbrain.engine.store.result_file import RESULT, result_to_value
+from splitbrain.engine.store.run_directory import (
     COVERAGE,
     MemoryRun,
     RunDirectory,
     create_run,
     resolved_of,
 )
+from splitbrain.engine.verdicts.case import Case
+from splitbrain.engine.verdicts.judge import judge_run, with_late_failure
+from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
+from splitbrain.runs.early_stop import make_early_stop, require_early_stop_support
+from splitbrain.runs.hosts.kept_hosts import move_to_kept_hosts
+from splitbrain.runs.late_stop import LateStop
+from splitbrain.runs.preparation.prepare import Prepared, prepare
+from splitbrain.runs.run_log import logging_to
+from splitbrain.user_code.calls import with_timeout
+from splitbrain.user_code.debug_clock import DEBUG_CLOCK
+from splitbrain.user_code.tracebacks import located_error
 from splitbrain.util.signals import collected_interrupts, raise_noted
-from splitbrain.verdicts.case import Case
-from splitbrain.verdicts.judge import judge_run, with_late_failure
 
 logger = logging.getLogger(__name__)
 
@@ -304,7 +304,7 @@ def _store_evidence(run: RunDirectory, outcome: RunOutcome) -> RunOutcome:
 
 def store_result(run: RunDirectory, result: RunResult) -> RunResult:
     """Write the result and its page; if there is no space for them the run has failed."""
-    from splitbrain.report.page.document import page  # noqa: PLC0415 - heavy, and needed last
+    from splitbrain.engine.report.page.document import page  # noqa: PLC0415 - heavy, and needed last
 
     try:
         run.write_json(RESULT, result_to_value(result))

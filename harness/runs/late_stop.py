@@ -9,10 +9,10 @@ be healed, so the whole wait has a limit too.
 import time
 from collections.abc import Callable
 
+from splitbrain.analysis.recovery.watch import ServiceWatch
 from splitbrain.core.journal import JournalSource
 from splitbrain.core.meanings import BUILT_IN_MEANINGS, Meanings
-from splitbrain.service.watch import ServiceWatch
-from splitbrain.verdicts.undecided import SUSPICIOUS_SHARE
+from splitbrain.engine.verdicts.undecided import SUSPICIOUS_SHARE
 
 _BASE_WAIT_S = 60.0
 _EXTRA_RECOVERY_BOUNDS = 2

@@ -14,10 +14,10 @@ from splitbrain.core.errors import HarnessError
 from splitbrain.core.facts import Facts
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import RunDirectory
 from splitbrain.runs.execute import execute, store_result
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import RunDirectory
 
 REPETITIONS = 2
 """How often an invalid run in an emulated machine is repeated if nothing else is requested."""

@@ -12,8 +12,8 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import FOR_FAILOVER, Plan, RunResult
 from splitbrain.core.value import Value
-from splitbrain.store.result_file import result_if_readable
-from splitbrain.store.run_directory import OWN_MACHINE, load_run
+from splitbrain.engine.store.result_file import result_if_readable
+from splitbrain.engine.store.run_directory import OWN_MACHINE, load_run
 from splitbrain.util.resource_limits import USUAL, within
 from splitbrain.version import __version__
 

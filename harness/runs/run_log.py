@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from splitbrain.core.errors import StoreError
 from splitbrain.core.run import Monitor
-from splitbrain.store.run_directory import RunDirectory
+from splitbrain.engine.store.run_directory import RunDirectory
 from splitbrain.util.masking import mask_text
 
 

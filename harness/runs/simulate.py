@@ -9,25 +9,25 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 from splitbrain import catalog
-from splitbrain.controller.control import Control
-from splitbrain.controller.evidence.stall_detector import reporting_stalls
-from splitbrain.controller.experiment import RunOutcome
-from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import SimulatedCluster
-from splitbrain.plugins.calls import Supervision, supervised, supervision
-from splitbrain.plugins.tracebacks import located_error
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.evidence.stall_detector import reporting_stalls
+from splitbrain.engine.controller.experiment import RunOutcome
+from splitbrain.engine.controller.lifecycle import Lifecycle
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import MemoryRun
 from splitbrain.runs.deadline import get_deadline_check
 from splitbrain.runs.early_stop import make_early_stop, require_early_stop_support
 from splitbrain.runs.execute import judge_outcome
 from splitbrain.runs.preparation.prepare import Prepared, prepare
-from splitbrain.store.run_directory import MemoryRun
+from splitbrain.user_code.calls import Supervision, supervised, supervision
+from splitbrain.user_code.tracebacks import located_error
 
-logging.getLogger("splitbrain.controller").addHandler(logging.NullHandler())
+logging.getLogger("splitbrain.engine.controller").addHandler(logging.NullHandler())
 """A run without a directory has no log: its failure is reported only in its result."""
 
 

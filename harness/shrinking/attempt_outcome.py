@@ -15,13 +15,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from splitbrain.analysis.coverage.unusual_lines import log_forms
 from splitbrain.core.clues import LogForms
 from splitbrain.core.findings import Symptom, Tally, Trigger, list_signatures
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import found_anomalies
-from splitbrain.coverage.unusual_lines import log_forms
-from splitbrain.findings.incidents import Incident, split_into_incidents
-from splitbrain.findings.matching import find_recurring_symptom, similar_symptoms
+from splitbrain.engine.findings.incidents import Incident, split_into_incidents
+from splitbrain.engine.findings.matching import find_recurring_symptom, similar_symptoms
 from splitbrain.runs.hosts.attached_service import UnfitService, detect_unfit_service
 from splitbrain.shrinking.possible_causes import places_in, suspects_in
 from splitbrain.shrinking.uncounted_runs import explain_uncounted_run

@@ -13,14 +13,14 @@ from pathlib import Path
 
 from splitbrain import catalog
 from splitbrain.checkers.every_run.stats import Stats
-from splitbrain.controller.control import Control
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.findings import Symptom, Trigger
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Monitor, Plan, RunResult
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.parallel.clusters.call import Call
 from splitbrain.parallel.clusters.pool import Pool, Run
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import stopping_runs_when, time_is_up
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.attached_service import UnfitService

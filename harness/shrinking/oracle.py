@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from splitbrain.controller.control import Control
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.run import Monitor, Plan, RunResult
 from splitbrain.core.verdict import Failure, Status
+from splitbrain.engine.controller.control import Control
 from splitbrain.parallel.clusters.pool import PendingRun, Pool, perform_run
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import Prepared, prepare

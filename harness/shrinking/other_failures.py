@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from splitbrain.findings.incidents import Incident
-from splitbrain.findings.matching import is_same_finding
+from splitbrain.engine.findings.incidents import Incident
+from splitbrain.engine.findings.matching import is_same_finding
+from splitbrain.engine.store.run_copy import RunCopy
 from splitbrain.shrinking.attempt_outcome import Attempt
-from splitbrain.store.run_copy import RunCopy
 
 
 @dataclass(kw_only=True)

@@ -9,9 +9,9 @@ from splitbrain.core.observed import read_observed
 from splitbrain.core.places import read_thread_pauses
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly
-from splitbrain.findings.incidents import split_into_incidents
-from splitbrain.findings.matching import similar_symptoms
-from splitbrain.report.explanation.account import Account
+from splitbrain.engine.findings.incidents import split_into_incidents
+from splitbrain.engine.findings.matching import similar_symptoms
+from splitbrain.engine.report.explanation.account import Account
 
 
 def suspects_in(run: RunResult, symptom: Symptom) -> Sequence[str]:

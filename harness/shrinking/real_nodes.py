@@ -16,7 +16,12 @@ from splitbrain.core.clues import LogForms, OtherRuns
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Needs, Symptom
 from splitbrain.core.run import Plan, RunResult, Shrunk
-from splitbrain.findings.incidents import split_into_incidents
+from splitbrain.engine.findings.incidents import split_into_incidents
+from splitbrain.engine.store.needs_file import origin_of, write_needs
+from splitbrain.engine.store.other_runs_file import add_other_runs, read_other_runs
+from splitbrain.engine.store.run_copy import RunCopy
+from splitbrain.engine.store.run_directory import require_store
+from splitbrain.formats.checking.check import show_path
 from splitbrain.parallel.clusters.pool import Pool
 from splitbrain.runs.hosts.attached_service import UnfitServiceError
 from splitbrain.runs.preparation.prepare import prepare
@@ -26,12 +31,7 @@ from splitbrain.shrinking.excerpts import excerpts_of
 from splitbrain.shrinking.fault_search import LEAST_TRIES, NO_FAULTS, FaultSearch
 from splitbrain.shrinking.other_failures import OtherFailures
 from splitbrain.shrinking.possible_causes import faults_of, places_in, suspects_in, triggers_in
-from splitbrain.store.needs_file import origin_of, write_needs
-from splitbrain.store.other_runs_file import add_other_runs, read_other_runs
-from splitbrain.store.run_copy import RunCopy
-from splitbrain.store.run_directory import require_store
 from splitbrain.util.plurals import count_text
-from splitbrain.verdicts.check import show_path
 
 
 def shrink_on_real_nodes(

@@ -20,8 +20,8 @@ from pathlib import Path
 from splitbrain import catalog
 from splitbrain.core.findings import Symptom, Tally, Trigger
 from splitbrain.core.run import Plan
+from splitbrain.engine.report.commands import command_line
 from splitbrain.parallel.clusters.pool import Pool
-from splitbrain.report.commands import command_line
 from splitbrain.runs.hosts.attached_service import UnfitService
 from splitbrain.shrinking.attempt_outcome import Attempt, tally_of
 from splitbrain.shrinking.attempts import Attempts, attempting

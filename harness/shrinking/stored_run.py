@@ -30,9 +30,12 @@ from splitbrain.core.script import read_transcript
 from splitbrain.core.simulated import OnlySimulated, require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Anomaly, Failure
+from splitbrain.engine.report.commands import command_line
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.needs_file import origin_of, read_needs, write_needs
+from splitbrain.engine.store.run_directory import load_run, resolved_of
+from splitbrain.formats.checking.check import show_path
 from splitbrain.parallel.clusters.pool import Pool, perform_run
-from splitbrain.report.commands import command_line
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import describe_hash_mismatch
@@ -44,11 +47,8 @@ from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults
 from splitbrain.shrinking.possible_causes import faults_of, suspects_in
 from splitbrain.shrinking.real_nodes import shrink_on_real_nodes
 from splitbrain.shrinking.shrinker import Shrinker
-from splitbrain.store.needs_file import origin_of, read_needs, write_needs
-from splitbrain.store.run_directory import load_run, resolved_of
 from splitbrain.util.resource_limits import USUAL, within
 from splitbrain.util.signals import collected_interrupts
-from splitbrain.verdicts.check import show_path
 
 TIME_LIMIT_S = 50.0
 """The default limit of processor time in the simulator."""

@@ -38,7 +38,7 @@ from splitbrain.util.sources import is_in_sources
 
 MASK = "***"
 REFERENCE = re.compile(r"\$\{(SPLITBRAIN_(?:PASSWORD|SECRET_[\dA-F]{4}))#([\da-f]*)\}")
-"""Stands for a secret in a stored plan (`store/concealed.py`). A stranger's plan must not get at
+"""Stands for a secret in a stored plan (`util/concealed.py`). A stranger's plan must not get at
 any other variable."""
 
 type Replace = Callable[[str | int], str]

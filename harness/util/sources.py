@@ -7,11 +7,10 @@ from pathlib import Path
 
 SUFFIXES = frozenset({".py", ".go", ".c", ".sh"})
 APART = (
-    "report/",
+    "engine/report/",
     "gate/",
     "cli/",
     "demos/",
-    "web/",
     "manual_files/",
     "cluster/vagrant/",
     "vagrant_files/",

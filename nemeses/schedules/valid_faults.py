@@ -12,7 +12,7 @@ from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.value import require_value
 from splitbrain.nemeses.schedules.by_role import draw_by_role
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 
 def draw_valid_faults(nemesis: Nemesis, rng: Keyed, context: DrawContext) -> tuple[Fault, ...]:

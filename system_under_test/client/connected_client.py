@@ -28,12 +28,12 @@ from splitbrain.core.client import (
 from splitbrain.core.errors import UsageError
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.value import Value
-from splitbrain.plugins.client_exceptions import keep_traceback
-from splitbrain.plugins.debug_clock import DEBUG_CLOCK
-from splitbrain.plugins.tracebacks import call_error_text
+from splitbrain.user_code.client_exceptions import keep_traceback
+from splitbrain.user_code.debug_clock import DEBUG_CLOCK
+from splitbrain.user_code.tracebacks import call_error_text
 
 if TYPE_CHECKING:
-    from splitbrain.plugins.event_loop import EventLoop
+    from splitbrain.user_code.event_loop import EventLoop
 
 
 _SHORTEST_S = 0.001
@@ -258,7 +258,7 @@ class ConnectedClient[C](ABC):
 
     def __ensure_loop(self) -> EventLoop:
         if self.__loop is None:
-            from splitbrain.plugins.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
+            from splitbrain.user_code.event_loop import EventLoop  # noqa: PLC0415 - asyncio is slow to import
 
             self.__loop = EventLoop()
         return self.__loop

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from splitbrain.core.host import Topology
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 from splitbrain.util.polling import report_obstacle
 
 logger = logging.getLogger(__name__)

@@ -26,12 +26,12 @@ from splitbrain.core.host import Host, Topology
 from splitbrain.core.operation import Vocabulary
 from splitbrain.core.plugin import implemented, is_harness_module
 from splitbrain.core.system import LEAST_VALUE_BYTES, DaemonSpec
-from splitbrain.plugins.tracebacks import client_error_text
 from splitbrain.system_under_test.client.address import Address
 from splitbrain.system_under_test.client.connected_client import Meaning, client_for
 from splitbrain.system_under_test.client.database_client import DatabaseClient
 from splitbrain.system_under_test.client.every_node import ask_every_node, leading_nodes, silent
 from splitbrain.system_under_test.databases.shared.database import Database
+from splitbrain.user_code.tracebacks import client_error_text
 from splitbrain.util.masking import learn_secrets
 
 Port = Annotated[int, Meta(ge=1, le=65535)]

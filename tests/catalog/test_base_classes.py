@@ -33,12 +33,12 @@ from splitbrain.core.errors import ContractError
 from splitbrain.core.operation import REGISTER
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
-from splitbrain.plugins.adapter import warnings_of
-from splitbrain.plugins.references import passing
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd
 from splitbrain.system_under_test.protocols.etcd import EtcdProtocol
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
+from splitbrain.user_code.adapter import warnings_of
+from splitbrain.user_code.references import passing
 
 LEASE = {"lock_lease_s": 2.0}
 ETCD = {"recovery_bound_s": 15.0, "stops_on_corruption": True, **LEASE}

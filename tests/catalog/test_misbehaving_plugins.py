@@ -24,12 +24,12 @@ from splitbrain.core.exit_code import BAD_USAGE, INVALID, UNKNOWN, VALID, choose
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.plugin import members_of
 from splitbrain.core.run import Plan, RunResult
-from splitbrain.plugins.calls import with_timeout
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
-from splitbrain.verdicts.check import check_path
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.user_code.calls import with_timeout
 
 ROOT = Path(__file__).parents[2]
 FILE = ROOT / "tests" / "testdata" / "plugins" / "misbehaving.py"

@@ -7,9 +7,9 @@ import pytest
 from splitbrain import catalog
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.cli.main import run_command
-from splitbrain.controller.clients.client_thread import open_client
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.simulated import require_simulated
+from splitbrain.engine.controller.clients.client_thread import open_client
 
 ONLY_FOR_TYPE_CHECKERS = '''
 from dataclasses import dataclass

@@ -12,7 +12,7 @@ from splitbrain.catalog.plugins import load_reference
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 

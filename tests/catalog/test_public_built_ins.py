@@ -15,13 +15,13 @@ from splitbrain.core.operation import REGISTER, SET
 from splitbrain.core.plugin import implemented, members_of
 from splitbrain.core.run import Plan
 from splitbrain.generators import once, repeat, simulate
-from splitbrain.plugins.adapter import warnings_of
-from splitbrain.plugins.calls import is_users
 from splitbrain.runs.simulate import simulate as simulate_run
 from splitbrain.system_under_test.databases.hazelcast import client, system
+from splitbrain.user_code.adapter import warnings_of
+from splitbrain.user_code.calls import is_users
 from splitbrain.workloads import unique_ids
-from splitbrain.workloads.adapter import WorkloadAdapter
 from splitbrain.workloads.keyed import KeyedWorkload, at_rate
+from splitbrain.workloads.shared.adapter import WorkloadAdapter
 
 TOPOLOGY = Topology(addresses={"n1": "127.0.0.1"})
 LOAD = Load(seed=5, nodes=("n1", "n2"), concurrency=4, time_limit_s=0.5)

@@ -8,7 +8,7 @@ import pytest
 from splitbrain import DaemonSpec, System
 from splitbrain.core.plugin import implemented, members_of
 from splitbrain.core.system import LogLines
-from splitbrain.plugins.role_systems import WithRoleSystems, reports_settling
+from splitbrain.user_code.role_systems import WithRoleSystems, reports_settling
 
 OF_STORE = SimpleNamespace(nodes=("n2",))
 TOPOLOGY = SimpleNamespace(role_of={"n1": "api", "n2": "store"}.get, of={"store": OF_STORE}.get)

@@ -26,21 +26,21 @@ from splitbrain.core.guarantee import UNPROMISED_CHECKERS_FACT, Guarantee
 from splitbrain.core.plugin import implemented, members_of
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Floor
-from splitbrain.hunt.trial import prepare_for_hosts
-from splitbrain.plugins.adapter import warnings_of
-from splitbrain.plugins.references import passing
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path, show_path
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
+from splitbrain.search.hunt.trial import prepare_for_hosts
 from splitbrain.shrinking.oracle import _prepare_with_checker
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 from splitbrain.system_under_test.reference.store.system import StoreSystem
-from splitbrain.verdicts.check import check_path, show_path
-from splitbrain.verdicts.options import CheckOptions
-from splitbrain.workloads.adapter import WorkloadAdapter
+from splitbrain.user_code.adapter import warnings_of
+from splitbrain.user_code.references import passing
 from splitbrain.workloads.cart import ShoppingCart
 from splitbrain.workloads.register import Register
+from splitbrain.workloads.shared.adapter import WorkloadAdapter
 
 BASES = {base.__name__: base for base in (System, Workload, Checker, Nemesis)}
 ADDED = [name.split(".") for names in ADDED_NAMES.values() for name in names]

@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.checkers.shared import compose
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.plugins.tracebacks import located_error, own_frames
+from splitbrain.user_code.tracebacks import located_error, own_frames
 
 sys.path.insert(0, str(Path(__file__).parent))  # for the modules in this directory
 

@@ -8,7 +8,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.journal import Phase
 from splitbrain.core.verdict import Status
-from splitbrain.plugins.tracebacks import client_error_text, is_programming_error
+from splitbrain.user_code.tracebacks import client_error_text, is_programming_error
 
 LINE = "TypeError: can only concatenate str (client.py, line 12)"
 

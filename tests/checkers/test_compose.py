@@ -14,7 +14,7 @@ from splitbrain.core.verdict import (
     invalid,
     valid,
 )
-from splitbrain.store.result_file import result_from_value
+from splitbrain.engine.store.result_file import result_from_value
 
 
 class Fixed:

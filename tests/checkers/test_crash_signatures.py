@@ -17,7 +17,7 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.rules import Rule
-from splitbrain.findings.crash_signatures import with_logged_signatures
+from splitbrain.engine.findings.crash_signatures import with_logged_signatures
 
 GO = "main.(*disk).load < main.start"
 RUST = "kv::Disk::load < kv::start < kv::main"

@@ -13,9 +13,9 @@ from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import ExpectedEvidence, Log
 from splitbrain.core.findings import Trigger, list_signatures
 from splitbrain.core.rules import Rule
-from splitbrain.findings.accepted import AcceptedFinding
-from splitbrain.findings.crash_signatures import with_logged_signatures
-from splitbrain.findings.incidents import split_into_incidents
+from splitbrain.engine.findings.accepted import AcceptedFinding
+from splitbrain.engine.findings.crash_signatures import with_logged_signatures
+from splitbrain.engine.findings.incidents import split_into_incidents
 
 LOGS = Logs(alarming=["BOOT FAILED", "Kernel pid terminated", r"got signal \d+"])
 EXIT = "splitbrain: it ended by itself with status 1"

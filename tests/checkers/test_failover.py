@@ -17,11 +17,11 @@ from splitbrain.core.history import History
 from splitbrain.core.quorum import QUORUM, Quorum, build_failure_limits
 from splitbrain.core.roles import Role
 from splitbrain.core.rules import Rule
-from splitbrain.hunt.doubts import has_uncounted_outage
-from splitbrain.hunt.run_warnings import RunWarnings
-from splitbrain.hunt.trial import TrialResult
-from splitbrain.verdicts import overload
-from splitbrain.verdicts.undecided import undecided_outage
+from splitbrain.engine.verdicts import overload
+from splitbrain.engine.verdicts.undecided import undecided_outage
+from splitbrain.search.hunt.doubts import has_uncounted_outage
+from splitbrain.search.hunt.run_warnings import RunWarnings
+from splitbrain.search.hunt.trial import TrialResult
 
 BOUND, BEGIN, END = 5, 20, 29
 KILL = fault("kill", BEGIN, END)

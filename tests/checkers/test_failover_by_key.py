@@ -8,14 +8,14 @@ import msgspec
 import pytest
 from timed_runs import NODES, fault, ns, op, timed_run
 
+from splitbrain.analysis.recovery.model import Service
+from splitbrain.analysis.recovery.watch import ServiceWatch
 from splitbrain.checkers.every_run.failover import judge_failovers
 from splitbrain.core.history import History
 from splitbrain.core.journal import Complete, Invoke
 from splitbrain.core.leader_notes import leader_note
 from splitbrain.core.quorum import QUORUM, Quorum, build_failure_limits
 from splitbrain.core.verdict import Status
-from splitbrain.service.model import Service
-from splitbrain.service.watch import ServiceWatch
 
 BOUND, BEGIN, END = 4, 3, 15
 KINDS = ("read", "write")

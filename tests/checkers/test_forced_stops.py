@@ -13,8 +13,8 @@ from splitbrain.core.forced_stop import ForcedStop
 from splitbrain.core.journal import FaultEvent, Phase, encode, read_record
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.verdict import Status
-from splitbrain.report.explanation.fault_effect import effect_on
-from splitbrain.verdicts.overload import withdraw_overload_anomalies
+from splitbrain.engine.report.explanation.fault_effect import effect_on
+from splitbrain.engine.verdicts.overload import withdraw_overload_anomalies
 
 S = 1_000_000_000
 

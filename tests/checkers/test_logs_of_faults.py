@@ -8,7 +8,7 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.warnings import list_warnings
+from splitbrain.engine.verdicts.warnings import list_warnings
 
 PYTHON = 'Traceback (most recent call last):\n  File "kv.py", line 3, in f\n    f(timed_out)\n{}\n'
 TRACES = {

@@ -11,12 +11,12 @@ from splitbrain.checkers.registers.linearizability.longest_order import find_lon
 from splitbrain.checkers.registers.models import CasRegister
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.page.document import page
-from splitbrain.report.terminal.legal_order import order_lines
-from splitbrain.store.result_file import result_from_value
-from splitbrain.verdicts.check import check_path, judge
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.page.document import page
+from splitbrain.engine.report.terminal.legal_order import order_lines
+from splitbrain.engine.store.result_file import result_from_value
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path, judge
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"
 MODEL = CasRegister()

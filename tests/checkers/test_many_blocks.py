@@ -9,8 +9,8 @@ from splitbrain import Objectives
 from splitbrain.checkers.every_run.availability import Availability
 from splitbrain.core.fault_impact import measure_impact
 from splitbrain.core.script import TRANSCRIPT, RequiredBlock, SourceLine, Transcript
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.impact import describe_worst_fault, list_impact_rows
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.impact import describe_worst_fault, list_impact_rows
 
 
 def count_calls(rounds):

@@ -8,16 +8,16 @@ import pytest
 from scaling import scaled
 from timed_runs import NODES, fault, ns, op, timed_run
 
+from splitbrain.analysis.recovery import probes
+from splitbrain.analysis.recovery.chance import Tally, estimate_chance
+from splitbrain.analysis.recovery.checklist import Checklist
+from splitbrain.analysis.recovery.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
+from splitbrain.analysis.recovery.model import Service
 from splitbrain.checkers.every_run.outages import judge_checklist_items
 from splitbrain.checkers.every_run.recovery import Recovery, _merge_verdicts
 from splitbrain.core.evidence import CLIENTS_FACT, RETRIES_FACT, Log
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import valid
-from splitbrain.service import probes
-from splitbrain.service.chance import Tally, estimate_chance
-from splitbrain.service.checklist import Checklist
-from splitbrain.service.kinds import PROOF_CHANCE, UNUSUAL_CHANCE
-from splitbrain.service.model import Service
 
 BOUND, END = 10, 90
 PARTITION = fault("partition", 40, 45)

@@ -23,10 +23,10 @@ from splitbrain.core.objectives import (
 )
 from splitbrain.core.run import Plan
 from splitbrain.core.script import TRANSCRIPT, RequiredBlock, SourceLine, Transcript
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.objectives import describe_objectives
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.objectives import describe_objectives
+from splitbrain.engine.store.run_directory import plan_from_value, plan_to_value
 from splitbrain.runs.simulate import simulate
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
 
 STEADY = [op(tick / 20) for tick in range(80)]
 STALLED = [*STEADY, *[op(4.5, "info", took_s=2)] * 3, op(7)]

@@ -13,7 +13,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.check import CheckOptions, check_path, require_options
+from splitbrain.formats.checking.check import CheckOptions, check_path, require_options
 
 BROKEN = {
     "sequential": ("w x 1, r y - \n w y 1, r x -", "no-sequential-order"),

@@ -8,14 +8,14 @@ import pytest
 from scaling import scaled
 
 from splitbrain.analysis.controller_pause import overload_note
+from splitbrain.analysis.recovery.kinds import PROOF_CHANCE
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.history import History
 from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.verdict import Status
-from splitbrain.service.kinds import PROOF_CHANCE
-from splitbrain.verdicts.overload import withdraw_overload_anomalies
+from splitbrain.engine.verdicts.overload import withdraw_overload_anomalies
 
 TICK = 100_000_000
 TICKS, BOUND = 200, 30

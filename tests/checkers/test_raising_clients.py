@@ -4,8 +4,11 @@ import msgspec
 import pytest
 from timed_runs import fault, op, timed_run
 
-from splitbrain.plugins.client_exceptions import BACKGROUND, FACT, ExceptionKind
-from splitbrain.service.raising_clients import faults_explain_exceptions, find_mostly_raising
+from splitbrain.analysis.recovery.raising_clients import (
+    faults_explain_exceptions,
+    find_mostly_raising,
+)
+from splitbrain.user_code.client_exceptions import BACKGROUND, FACT, ExceptionKind
 
 BEFORE, DURING, RECOVERING, AFTER = 1, 11, 14, 20
 

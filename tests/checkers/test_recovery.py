@@ -10,7 +10,7 @@ from splitbrain.core.journal import LATE_REPLY, FaultEvent, Note, Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Status
-from splitbrain.plugins.tracebacks import client_error_text
+from splitbrain.user_code.tracebacks import client_error_text
 
 S = 1_000_000_000
 HEALED = 20

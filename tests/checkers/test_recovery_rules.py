@@ -8,13 +8,13 @@ import pytest
 from scaling import scaled
 from timed_runs import fault, ns, op, promised_wipe, timed_run
 
+from splitbrain.analysis.recovery.model import NEVER, Service
 from splitbrain.checkers.every_run.down_daemons import judge_daemons
 from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.checkers.every_run.refusals import count_prompt_refusals
 from splitbrain.core.evidence import OWN_CLIENTS, RETRIES_FACT, ExpectedEvidence, Log
 from splitbrain.core.journal import LATE_REPLY, Note
 from splitbrain.core.rules import Rule
-from splitbrain.service.model import NEVER, Service
 
 HEALED, BOUND = 20, 9
 PARTITION = fault("partition", 10, HEALED)

@@ -16,7 +16,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.journal import FaultEvent
 from splitbrain.core.roles import ROLES
 from splitbrain.core.rules import Rule
-from splitbrain.plugins.tracebacks import client_error_text
+from splitbrain.user_code.tracebacks import client_error_text
 
 PHASES = {"setup": 0, "main": 10, "heal": 30, "final": 31, "done": 40}
 

@@ -10,7 +10,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core import exit_code
-from splitbrain.store.summary_file import HuntedFailure, HuntSummary, SummaryFile
+from splitbrain.engine.store.summary_file import HuntedFailure, HuntSummary, SummaryFile
 
 RELEASE = Path(__file__).parents[1] / "releases" / "e26d206"
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"

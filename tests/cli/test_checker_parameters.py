@@ -5,9 +5,9 @@ import pytest
 from splitbrain import Anomaly, Checker, Verdict
 from splitbrain.core.errors import UsageError
 from splitbrain.core.verdict import Status
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path, require_options
 from splitbrain.pytest_plugin import Runner
-from splitbrain.verdicts.check import check_path, require_options
-from splitbrain.verdicts.options import CheckOptions
 
 pytestmark = pytest.mark.thorough
 

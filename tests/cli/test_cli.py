@@ -15,9 +15,9 @@ from splitbrain.cli import main
 from splitbrain.core import exit_code
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import HarnessError, UsageError
+from splitbrain.formats.checking import history_file
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.files import history_file
 
 VALID = """\
 {"process":0,"type":"invoke","f":"write","key":"x","value":1,"time":1}

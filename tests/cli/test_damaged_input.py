@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.cli.main import run_command
-from splitbrain.store.trace_file import read_trace, write_trace
+from splitbrain.engine.store.trace_file import read_trace, write_trace
 
 STORED = Path(__file__).parents[1] / "releases" / "7b69181" / "runs" / "valid"
 DEEP = "[" * 5000 + "]" * 5000
@@ -15,7 +15,7 @@ DEEP = "[" * 5000 + "]" * 5000
 
 @pytest.mark.thorough
 def test_a_trace_cut_anywhere_keeps_its_whole_records(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.store.trace_file.BLOCK_BYTES", 40)
+    monkeypatch.setattr("splitbrain.engine.store.trace_file.BLOCK_BYTES", 40)
     path, records = tmp_path / "n1.jsonl", [{"event": "é", "n": {"a": n}} for n in range(5)]
     with path.open("wb") as file:
         write_trace(file, "n1", records)

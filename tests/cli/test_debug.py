@@ -14,8 +14,8 @@ from pseudo_terminal import Terminal
 from splitbrain import ConnectedClient, Ok, load_evidence
 from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import BAD_USAGE
-from splitbrain.plugins.debug_clock import DEBUG_CLOCK
-from splitbrain.plugins.watchdog import TimeLimits, watched
+from splitbrain.user_code.debug_clock import DEBUG_CLOCK
+from splitbrain.user_code.watchdog import TimeLimits, watched
 
 RUN = ("run", "--debug", "--cluster=sim", "--nodes=3", "--time-limit=2", "--seed=1")
 LIMIT_S = 1.0

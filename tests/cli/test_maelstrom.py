@@ -10,8 +10,8 @@ from command_line import run_cli
 from splitbrain.cli.run_series import RunSeries
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import chosen_settings
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.headline import chosen_settings
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.system_under_test.maelstrom.controller import NODE_LOGS
 from splitbrain.system_under_test.maelstrom.program import (

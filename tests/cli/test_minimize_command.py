@@ -9,10 +9,10 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import StoreError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.formats.checking.minimize import with_minimal_histories
 from splitbrain.formats.export import write_judged
 from splitbrain.formats.header import Header
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.files.minimize import with_minimal_histories
 
 SPECIMENS = Path(__file__).parents[1] / "testdata" / "linearizable"
 
@@ -83,8 +83,8 @@ def test_the_parameters_of_the_checker_stay_with_the_file(tmp_path, capsys):
 
 def test_where_nothing_can_be_written_the_verdict_stands(tmp_path, monkeypatch):
     from splitbrain.checkers.registers.linearizable import Linearizable
-    from splitbrain.verdicts.check import CheckOptions, check_path
-    from splitbrain.verdicts.files import minimize
+    from splitbrain.formats.checking import minimize
+    from splitbrain.formats.checking.check import CheckOptions, check_path
 
     def refuse(path, history, header):
         raise StoreError(f"cannot write {path}: no room")

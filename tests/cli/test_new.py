@@ -9,7 +9,7 @@ import pytest
 from splitbrain.cli.main import run_command
 from splitbrain.cli.settings import read_strictness, settings_of
 from splitbrain.core.exit_code import BAD_USAGE, VALID
-from splitbrain.verdicts.check import show_path
+from splitbrain.formats.checking.check import show_path
 
 SERVICE = "#!/usr/bin/python3\n"
 

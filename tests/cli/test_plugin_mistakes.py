@@ -9,11 +9,11 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain import catalog
-from splitbrain.controller.control import Control
-from splitbrain.controller.start_up import StartUp
 from splitbrain.core.errors import DaemonStartError, UsageError
 from splitbrain.core.system import DaemonSpec
-from splitbrain.plugins.calls import with_timeout
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.start_up import StartUp
+from splitbrain.user_code.calls import with_timeout
 from splitbrain.util.polling import wait_until
 
 DEADLINE_S = 180

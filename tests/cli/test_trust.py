@@ -116,7 +116,7 @@ def test_checking_again_imports_no_model(theirs):
 SEEN = """
 from splitbrain.core.run import Plan
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.hunt.supported_workloads import supports
+from splitbrain.search.hunt.supported_workloads import supports
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
 class Seen(RaftSystem):

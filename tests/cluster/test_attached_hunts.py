@@ -11,12 +11,12 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OLD_DATA
 from splitbrain.core.exit_code import INVALID, UNKNOWN, VALID
 from splitbrain.core.system import DaemonSpec
-from splitbrain.hunt.plans import make_base_plans
-from splitbrain.planner.planner import Planner
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.runs.hosts.node_data import copy_node_data
 from splitbrain.runs.preparation.plan import PlanOptions
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import load_run
+from splitbrain.search.hunt.plans import make_base_plans
+from splitbrain.search.planner.planner import Planner
 
 TOKENS = Path(__file__).parents[1] / "testdata" / "plugins" / "tokens.py"
 START = "setsid /opt/kv-server 8000 >/dev/null 2>&1 </dev/null &"
@@ -112,7 +112,7 @@ def hunt(foreign, tmp_path, monkeypatch, capsys):
 @pytest.mark.embedded
 def test_each_run_has_new_keys_and_the_service_stays(hunt, foreign, monkeypatch):
     monkeypatch.setattr(
-        "splitbrain.hunt.hunt.Hunt._find_end_reason",
+        "splitbrain.search.hunt.hunt.Hunt._find_end_reason",
         lambda hunt: "enough" if hunt.runs == 2 else None,
     )
     before = foreign.cluster.host("n1").run(["pgrep", "-f", "kv-serve[r] 8000"]).stdout

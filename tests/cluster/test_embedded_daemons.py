@@ -17,7 +17,7 @@ from splitbrain.core.facets import Skew, Testbed
 from splitbrain.core.fault import At, ClusterView, Fault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import DaemonSpec
-from splitbrain.nemeses.process import Kill, Pause
+from splitbrain.nemeses.restarts.process import Kill, Pause
 
 pytestmark = pytest.mark.embedded
 NODES = ("n1", "n2", "n3", "n4", "n5")

@@ -5,14 +5,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.core.errors import StillInjectingError
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, ClusterView, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import DaemonSpec
-from splitbrain.nemeses.process import Stop
+from splitbrain.engine.controller.faults.fault_scheduler import ActiveSchedule
+from splitbrain.nemeses.restarts.process import Stop
 
 pytestmark = pytest.mark.embedded
 _DRAINING = (

@@ -18,7 +18,7 @@ from splitbrain.core.facets import Skew
 from splitbrain.core.run import Plan
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.schedules import fault, schedule
 

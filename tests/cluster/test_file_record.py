@@ -15,7 +15,7 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import FailedFileCall, FileTrap
 from splitbrain.core.file_operations import FileOperation, FilePoint, FileRecord, Unseen
 from splitbrain.core.system import DaemonSpec
-from splitbrain.sweep.crash_images import Crash, CrashImages
+from splitbrain.search.sweep.crash_images import Crash, CrashImages
 from splitbrain.util.polling import tries
 
 FOLDER = "/var/lib/own"

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 pytestmark = pytest.mark.embedded

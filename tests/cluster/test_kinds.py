@@ -10,8 +10,8 @@ import pytest
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core.cluster_kind import Lazy
-from splitbrain.hunt.plans import make_base_plans
 from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.search.hunt.plans import make_base_plans
 
 PLUGIN = """
 from pathlib import Path

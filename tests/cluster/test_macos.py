@@ -14,10 +14,10 @@ IMITATION = Path(__file__).with_name("as_on_macos")
 MACOS = runpy.run_path(str(IMITATION / "macos_imitation.py"))
 MAY_USE_LINUX = (
     "harness/util/linux.py",
-    "harness/plugins/heartbeat.py",  # runs as a program that imports nothing of ours
+    "harness/user_code/heartbeat.py",  # runs as a program that imports nothing of ours
     # What runs on nodes.
     "harness/cluster/agent/",
-    "harness/templates/system_server.py",
+    "harness/cli/templates/system_server.py",
     "system_under_test/reference/node/",
     "system_under_test/maelstrom/bridge.py",
     "system_under_test/commands/keeper.py",

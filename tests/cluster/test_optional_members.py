@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.controller.faults.effect_recorder import EffectRecorder
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.cluster import Cluster, daemons_facet
 from splitbrain.core.facets import Facets, Testbed
+from splitbrain.engine.controller.faults.effect_recorder import EffectRecorder
+from splitbrain.engine.controller.faults.testbed import make_testbed
 
 ROOT = Path(__file__).parents[2]
 FACETS = [item.name for item in fields(Facets)]

@@ -8,9 +8,9 @@ import pytest
 
 from splitbrain import DaemonSpec, Role, System
 from splitbrain.cluster.daemons import AgentDaemons
-from splitbrain.controller.start_up import start_order
 from splitbrain.core.errors import StepError, UsageError
 from splitbrain.core.start_order import awaited_daemons, stop_order
+from splitbrain.engine.controller.start_up import start_order
 
 DB = DaemonSpec(name="db", argv=("db",))
 MIGRATE = DaemonSpec(name="migrate", argv=("migrate",), after=("db",), runs_once=True)

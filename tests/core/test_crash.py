@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.core.value import require_value
-from splitbrain.plugins.tracebacks import brief_error_text, located_error, own_frames
+from splitbrain.user_code.tracebacks import brief_error_text, located_error, own_frames
 
 CODE = """
 import json

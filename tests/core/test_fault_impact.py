@@ -10,8 +10,8 @@ from splitbrain import during_faults
 from splitbrain.core import load_meter
 from splitbrain.core.fault_impact import build_impact_frame, measure_impact
 from splitbrain.core.script import TRANSCRIPT, Transcript
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.impact import describe_worst_fault
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.impact import describe_worst_fault
 
 END = 30
 

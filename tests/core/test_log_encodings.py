@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
+from splitbrain.analysis.coverage.coverage import RunCoverage
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan
-from splitbrain.coverage.coverage import RunCoverage
-from splitbrain.store.log_file import log_of, read_log
-from splitbrain.store.run_directory import create_run
+from splitbrain.engine.store.log_file import log_of, read_log
+from splitbrain.engine.store.run_directory import create_run
 from splitbrain.util.log_encodings import log_text, without_utf_16
 
 TEXT = "d\u00e9marr\u00e9 sur le port\npanic: cl\u00e9 introuvable\n"

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from splitbrain.controller.background import in_background
 from splitbrain.core import system
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.plugin import members_of
-from splitbrain.plugins.calls import LONG_S, USUAL_S, Supervision, guard, supervised
-from splitbrain.plugins.watchdog import OverdueError, Step, TimeLimits, watched
+from splitbrain.engine.controller.background import in_background
+from splitbrain.user_code.calls import LONG_S, USUAL_S, Supervision, guard, supervised
+from splitbrain.user_code.watchdog import OverdueError, Step, TimeLimits, watched
 
 MEMBERS = members_of(system.System)
 
@@ -120,7 +120,7 @@ def test_a_stop_ends_a_call_without_blaming_it(monkeypatch: pytest.MonkeyPatch) 
         def install(self) -> None:
             threading.Event().wait(DEADLINE_S)
 
-    monkeypatch.setattr("splitbrain.plugins.calls.STOP_GRACE_S", 0.1)
+    monkeypatch.setattr("splitbrain.user_code.calls.STOP_GRACE_S", 0.1)
     blamed: list[object] = []
     stopped = Supervision(is_stopped=lambda: True, report=blamed.append)
     with supervised(stopped), pytest.raises(InterruptedRunError, match=r"System\.install had not"):

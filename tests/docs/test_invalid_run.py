@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.verdicts.check import show_path
+from splitbrain.formats.checking.check import show_path
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/invalid-run.md").read_text()
 

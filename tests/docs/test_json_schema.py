@@ -11,8 +11,8 @@ from jsonschema import Draft202012Validator, ValidationError
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import MatchedFinding
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.verdicts.check import show_path
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.formats.checking.check import show_path
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 SCHEMA = json.loads((REFERENCE / "json-output.schema.json").read_text())

@@ -15,7 +15,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, Fault, ResolvedFault
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 BLOCK = re.compile(r"Put this into `([^`]+)`[^\n]*:\n\n```python\n(.*?)```", re.DOTALL)

@@ -13,8 +13,8 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.exit_code import INVALID, VALID
+from splitbrain.formats.checking.check import show_path
 from splitbrain.releases.go_toolchain import find_go
-from splitbrain.verdicts.check import show_path
 
 LISTING = re.compile(r"^```(?:python|go|js)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^splitbrain (new system kv|run .*|hunt .*)$", re.MULTILINE)

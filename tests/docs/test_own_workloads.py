@@ -13,8 +13,8 @@ from splitbrain import catalog, generators
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import Load
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.simulate import simulate
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 BLOCK = re.compile(r"Put this into `([^`]+)`:\n\n```python\n(.*?)```", re.DOTALL)
 PLAN = Plan(

@@ -14,8 +14,9 @@ from site_builder.api_reference import listed, public_names
 from site_builder.listings import with_listings
 
 import splitbrain
-from splitbrain import catalog, generators, templates
+from splitbrain import catalog, generators
 from splitbrain.catalog.builtins import PROTOCOLS
+from splitbrain.cli import templates
 from splitbrain.cli.main import run_command
 from splitbrain.core import operation, system
 from splitbrain.core.client import Ok

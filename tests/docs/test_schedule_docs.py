@@ -14,9 +14,9 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, Condition, Fault, ResolvedFault, Schedule, When
 from splitbrain.core.run import ALL_DRAWINGS, Plan
 from splitbrain.core.value import Value
+from splitbrain.engine.store.run_directory import read_schedule
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.store.run_directory import read_schedule
 
 PLAN = Plan(system="raft", workload="register", node_count=3, time_limit_s=6.0)
 

@@ -13,7 +13,7 @@ from splitbrain.core.exit_code import INVALID
 from splitbrain.core.fault import Condition, Fault, Schedule, When
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate

@@ -56,7 +56,7 @@ def read_pictured_rings(page: str) -> dict[str, str]:
         if title := re.search(r"┌─ ([\w-]+):", line):
             ring = title[1].replace("-", "")
             continue
-        for package, members in re.findall(r"([\w/]+)(?:\{(.*?)\})?", line):
+        for package, members in re.findall(r"([\w/]+)(?:\{(.*?)\})?", line.rpartition(":")[2]):
             for member in members.split(","):  # "a/{b,c}" means "a/b" and "a/c"
                 pictured[f"{package}{member}".replace("/", ".")] = ring
     return pictured

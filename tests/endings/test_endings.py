@@ -19,9 +19,9 @@ import pytest
 from splitbrain import fault_lives
 from splitbrain.cluster.embedded import state
 from splitbrain.core.script import End
+from splitbrain.formats.checking.check import show_path
 from splitbrain.pytest_plugin.suite_page import write_suite_page
 from splitbrain.util.polling import wait_until
-from splitbrain.verdicts.check import show_path
 
 SUITE = Path(__file__).parents[1] / "testdata" / "endings_suite.py"
 DEADLINE_S = 300

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import pytest
 
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.suite import SuiteEntry
 from splitbrain.pytest_plugin.recording import Recording
-from splitbrain.report.suite import SuiteEntry
 
 pytestmark = pytest.mark.thorough
 

@@ -3,8 +3,8 @@
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 def event(process, kind, f, value):

@@ -10,7 +10,7 @@ import pytest
 from scaling import scaled
 
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 NAMES: dict[str, Callable[[int], object]] = {
     "numbers": lambda number: number,

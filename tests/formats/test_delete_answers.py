@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 
 class Row(NamedTuple):

@@ -6,7 +6,7 @@ from itertools import combinations, permutations
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 
 @pytest.fixture

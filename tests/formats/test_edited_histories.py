@@ -3,8 +3,8 @@
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 CALL = '{"process": 0, "type": "invoke", "f": "write", "value": "a // b"}'
 DONE = CALL.replace("invoke", "ok")

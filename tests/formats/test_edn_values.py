@@ -11,10 +11,10 @@ from splitbrain.core.errors import MalformedHistoryError
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
 from splitbrain.formats import edn_value as reader
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.edn_value import read_edn, write_edn
 from splitbrain.formats.read import read_history
 from splitbrain.formats.readers.edn import edn_value
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 odd_texts = st.sampled_from(
     [

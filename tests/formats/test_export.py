@@ -14,9 +14,9 @@ from scaling import scaled
 from splitbrain.core.errors import MalformedHistoryError, UsageError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
+from splitbrain.engine.store import arrow, parquet
 from splitbrain.formats.export import write_history
 from splitbrain.formats.read import read_history
-from splitbrain.store import arrow, parquet
 
 texts = st.text(max_size=4).filter(lambda text: not any("\ud800" <= c <= "\udfff" for c in text))
 scalars = st.one_of(

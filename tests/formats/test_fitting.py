@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 Step = tuple[str, Value, Value]
 

@@ -10,9 +10,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.meanings import apply_meanings
 from splitbrain.formats.read import read_history, read_logs_of_clients
-from splitbrain.verdicts.files.meanings import apply_meanings
-from splitbrain.verdicts.options import CheckOptions
 
 ROWS = [(1, 30, "b"), (0, 10, "a"), (2, 50, None)]
 """Process, start and shard; not in the order of time."""

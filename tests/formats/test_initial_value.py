@@ -11,7 +11,7 @@ from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import merge_facts
-from splitbrain.verdicts.check import CheckOptions, check_path, require_options
+from splitbrain.formats.checking.check import CheckOptions, check_path, require_options
 from splitbrain.workloads.register import Register
 
 Step = tuple[str, Value, Value]

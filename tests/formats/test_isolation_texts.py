@@ -5,9 +5,9 @@ import json
 import pytest
 
 from splitbrain.core.errors import MalformedHistoryError, UsageError
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.read import read_history
 from splitbrain.formats.recognize import history_in
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 def status_of(path):

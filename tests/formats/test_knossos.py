@@ -14,9 +14,9 @@ from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import canonical
+from splitbrain.formats.checking.check import export_history, judge
 from splitbrain.formats.export import write_history
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import export_history, judge
 
 
 def refused(history):

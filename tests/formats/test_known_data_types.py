@@ -8,9 +8,9 @@ from public_histories import DATA, MISSING
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import from_history
 from splitbrain.core.verdict import Status
+from splitbrain.formats.checking.check import CheckOptions, check_path, judge
 from splitbrain.formats.export import write_history
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import CheckOptions, check_path, judge
 
 KNOWN = {
     "bank.edn": ("bank", []),

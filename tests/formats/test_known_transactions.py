@@ -3,7 +3,7 @@
 import pytest
 from public_histories import DATA, MISSING
 
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 AWDIT = {path.relative_to(DATA).as_posix(): path.parent.name for path in DATA.glob("awdit/*/*.txt")}
 ELLE = {"elle/paper-example.edn": "G-single-item", "elle/list-append-gh-30.edn": "G2-item"}

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from splitbrain.core.errors import UsageError
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 
 @pytest.fixture

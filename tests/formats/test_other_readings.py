@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.cli.main import run_command
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.check import CheckOptions, check_path
+from splitbrain.formats.checking.check import CheckOptions, check_path
 
 
 def write(path: Path, *steps: tuple) -> Path:

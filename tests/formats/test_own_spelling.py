@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.verdicts.check import check_path
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path
 
 CHECKER = """
 from splitbrain.core.evidence import Need

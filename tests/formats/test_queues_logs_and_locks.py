@@ -8,9 +8,9 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.formats.export import write_history
 from splitbrain.formats.read import read_history
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 QUEUE = """
 {:process 0, :type :invoke, :f :enqueue, :value 1}

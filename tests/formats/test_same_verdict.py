@@ -12,11 +12,11 @@ from splitbrain import catalog
 from splitbrain.core.evidence import Need, from_history
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Status
+from splitbrain.engine.store.parquet import write_parquet
+from splitbrain.engine.verdicts.judge import judge_all
+from splitbrain.formats.checking.check import CheckOptions, check_path, export_history
 from splitbrain.formats.export import WRITERS, write_history
 from splitbrain.formats.read import read_history
-from splitbrain.store.parquet import write_parquet
-from splitbrain.verdicts.check import CheckOptions, check_path, export_history
-from splitbrain.verdicts.judge import judge_all
 
 CHECKERS = [
     checker

@@ -13,10 +13,10 @@ from zlib import crc32
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.journal import FRAME, MAGIC, MARK
+from splitbrain.engine.store.run_directory import read_resolved, read_schedule
+from splitbrain.formats.checking.check import CheckOptions, check_path, show_path
 from splitbrain.formats.read import read_history
-from splitbrain.store.run_directory import read_resolved, read_schedule
 from splitbrain.util.resource_limits import Limits, within
-from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 
 LIMITS = Limits(time_s=20, memory_mb=1024)
 CORPUS = Path(__file__).parent.parent / "testdata/corpus"

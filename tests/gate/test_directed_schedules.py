@@ -10,8 +10,8 @@ from splitbrain.core.bug import PlantedBug
 from splitbrain.core.fault import Schedule
 from splitbrain.core.verdict import Status
 from splitbrain.gate.outcome import run_once
-from splitbrain.hunt.supported_workloads import is_simulated
 from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.search.hunt.supported_workloads import is_simulated
 
 BUGS = [bug for bug in catalog.bugs() if is_simulated(bug.system)]
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)

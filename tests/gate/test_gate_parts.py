@@ -172,11 +172,11 @@ def test_results_count_only_for_their_sources_and_their_plan(tmp_path: Path) -> 
 @pytest.mark.thorough
 def test_the_hash_depends_on_the_sources_that_affect_runs(tmp_path: Path) -> None:
     (tmp_path / "core").mkdir()
-    (tmp_path / "report").mkdir()
+    (tmp_path / "engine/report").mkdir(parents=True)
     (tmp_path / "core" / "a.py").write_text("1")
-    (tmp_path / "report" / "a.py").write_text("1")
+    (tmp_path / "engine/report" / "a.py").write_text("1")
     before = sources_hash(tmp_path)
-    (tmp_path / "report" / "a.py").write_text("2")
+    (tmp_path / "engine/report" / "a.py").write_text("2")
     assert sources_hash(tmp_path) == before
     (tmp_path / "core" / "b.py").write_text("")
     added = sources_hash(tmp_path)

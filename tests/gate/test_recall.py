@@ -7,9 +7,9 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import INVALID, VALID
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.gate import recall
 from splitbrain.gate.released_bugs import BUGS, ReleasedBug
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 BUG = ReleasedBug(

@@ -12,11 +12,11 @@ from splitbrain.core.fault import After, At, DrawContext, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import ALL_DRAWINGS, Plan
 from splitbrain.core.schedule_validation import require_startable
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import show_path
 from splitbrain.nemeses.schedules.drawing import draw
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.verdicts.check import show_path
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 OWN = f"""

@@ -10,7 +10,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import After, At, ClusterView, Fault, Schedule, parse_fault_reference
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import DRAWINGS, Plan
-from splitbrain.nemeses.branch import Branch
+from splitbrain.nemeses.restarts.branch import Branch
 from splitbrain.runs.emulator.emulated import list_plans_of_saved_states
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.run_faults import draw_faults_after_branch

@@ -9,20 +9,20 @@ import pytest
 from only_clients import SYSTEM, assignment
 
 from splitbrain import catalog
-from splitbrain.controller.clients.cancellations import LATE_S, Cancellations
-from splitbrain.controller.clients.client_processes import ClientProgram
-from splitbrain.controller.clients.interpreter import Interpreter
-from splitbrain.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
 from splitbrain.core.errors import NotInjectedYetError
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, Fault, ResolvedFault
 from splitbrain.core.journal import Complete
 from splitbrain.core.operation import REGISTER, Operation, Outcome
+from splitbrain.engine.controller.clients.cancellations import LATE_S, Cancellations
+from splitbrain.engine.controller.clients.client_processes import ClientProgram
+from splitbrain.engine.controller.clients.interpreter import Interpreter
+from splitbrain.engine.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
+from splitbrain.engine.store.journal_file import JournalWriter, read_journal
 from splitbrain.generators import limit, once, repeat
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runs import client_process
-from splitbrain.store.journal_file import JournalWriter, read_journal
 
 SLOW = """
 import time

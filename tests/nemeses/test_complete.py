@@ -12,10 +12,10 @@ from splitbrain.core.fault import (
     ResolvedFault,
 )
 from splitbrain.core.randomness import Keyed
-from splitbrain.nemeses.adapter import NemesisAdapter
 from splitbrain.nemeses.partition import Partition
 from splitbrain.nemeses.schedules.even_schedule import draw_schedule
-from splitbrain.plugins.references import passing
+from splitbrain.nemeses.shared.adapter import NemesisAdapter
+from splitbrain.user_code.references import passing
 
 NODES = ("n1", "n2", "n3")
 BED = Testbed(nodes=NODES, host=lambda node: None, daemons=None)

@@ -10,7 +10,7 @@ from splitbrain.core.fault import At, ClusterView, DrawContext, Fault, Schedule
 from splitbrain.core.randomness import Keyed
 from splitbrain.nemeses.clock import Clock
 from splitbrain.nemeses.partition import Partition
-from splitbrain.nemeses.process import Kill, Pause
+from splitbrain.nemeses.restarts.process import Kill, Pause
 from splitbrain.nemeses.schedules.even_schedule import draw_schedule
 
 NEMESES = (Partition(), Kill(), Pause(), Clock())

@@ -14,15 +14,15 @@ from splitbrain import catalog
 from splitbrain.catalog.builtins import NEMESES
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.checkers.protocols.members.outages import Outages
-from splitbrain.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.core.effects import BUILT_IN_FAULTS, Effect, declared_effects
 from splitbrain.core.errors import ContractError
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.facets import Facets, Testbed
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.tcp_messages import Hit, Message
-from splitbrain.nemeses.adapter import NemesisAdapter
+from splitbrain.engine.controller.faults.fault_scheduler import ActiveSchedule
 from splitbrain.nemeses.schedules.varied_faults import only_ends_daemons
+from splitbrain.nemeses.shared.adapter import NemesisAdapter
 from splitbrain.pytest_plugin import Runner
 from splitbrain.system_under_test.schedules import fault, schedule
 

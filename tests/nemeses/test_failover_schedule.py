@@ -8,13 +8,13 @@ import pytest
 from splitbrain import catalog
 from splitbrain.core.fault import After, At, DrawContext
 from splitbrain.core.schedule_validation import require_startable
+from splitbrain.engine.store.run_directory import plan_from_value
 from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.nemeses.schedules.failover_schedule import (
     FailoverEpisodes,
     compute_min_time_limit_s,
 )
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
-from splitbrain.store.run_directory import plan_from_value
 
 NEMESES = [catalog.nemesis("partition"), catalog.nemesis("kill")]
 CONTEXT = DrawContext(

@@ -7,7 +7,6 @@ import pytest
 from one_daemon import FAILPOINT_PORT, output, running, under
 
 from splitbrain import catalog
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.errors import (
     HarnessError,
     NotInjectedYetError,
@@ -16,6 +15,7 @@ from splitbrain.core.errors import (
 )
 from splitbrain.core.fault import At, Fault, Injection, ResolvedFault
 from splitbrain.core.system import System
+from splitbrain.engine.controller.faults.testbed import make_testbed
 from splitbrain.util.polling import tries
 
 GOFAIL = f"""

@@ -48,9 +48,9 @@ from splitbrain.nemeses.dns import Dns
 from splitbrain.nemeses.machine import Power, Reboot
 from splitbrain.nemeses.packets import Packets
 from splitbrain.nemeses.partition import SHAPES, Partition
-from splitbrain.nemeses.process import Kill, Pause, Restart, Stop
+from splitbrain.nemeses.restarts.process import Kill, Pause, Restart, Stop
+from splitbrain.nemeses.restarts.upgrade import Upgrade
 from splitbrain.nemeses.stress import Stress
-from splitbrain.nemeses.upgrade import Upgrade
 from splitbrain.util.polling import tries
 
 NODES = ("n1", "n2", "n3", "n4", "n5")

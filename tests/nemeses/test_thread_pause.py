@@ -13,6 +13,7 @@ from compiled_programs import COUNTER, compiled, line_of, split_off_debug
 from one_daemon import output, running, under
 
 from splitbrain import catalog
+from splitbrain.analysis.symbols.program import read_program
 from splitbrain.cluster.agent.faults.paused_threads import Pauses
 from splitbrain.cluster.agent.ptrace import code_files
 from splitbrain.cluster.agent.ptrace.call_names import CallNames
@@ -25,7 +26,6 @@ from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.facets import Skew, ThreadPause
 from splitbrain.core.fault import At, Fault
 from splitbrain.core.system import DaemonSpec
-from splitbrain.symbols.program import read_program
 from splitbrain.util.polling import tries
 
 pytestmark = pytest.mark.linux

@@ -16,7 +16,7 @@ from splitbrain.core.facets import Testbed
 from splitbrain.core.fault import At, ClusterView, Fault
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import DaemonSpec
-from splitbrain.nemeses.node_fault import require_ready
+from splitbrain.nemeses.shared.node_fault import require_ready
 from splitbrain.util.polling import tries
 
 pytestmark = [

@@ -20,5 +20,5 @@ cp -r .venv/lib/*/site-packages/__editable__.splitbrain-* .venv/lib/*/site-packa
     $lowest/lib/*/site-packages
 
 [ $# -gt 0 ] || set -- -m 'not slow and not wheel' tests/platforms tests/system_under_test/databases/test_data_types.py \
-    tests/system_under_test/databases/test_release_sources.py tests/formats/test_tables.py tests/web/test_server.py
+    tests/system_under_test/databases/test_release_sources.py tests/formats/test_tables.py tests/cli/web/test_server.py
 exec $python -m splitbrain.cluster.embedded.user_namespace $python -m pytest -q --quick -p no:cacheprovider "$@"

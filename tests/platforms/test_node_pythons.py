@@ -41,7 +41,7 @@ def test_each_script_with_the_python_of_its_node_is_listed():
     listed = {file for pattern in TARGETS for file in list_files(pattern)}
     scripts = {
         file
-        for folder in ("examples", "harness/templates", "system_under_test")
+        for folder in ("examples", "harness/cli/templates", "system_under_test")
         for file in list_files(f"{folder}/**")
         if file.read_text().startswith("#!")
     }

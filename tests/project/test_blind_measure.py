@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.core.journal import MAGIC, FaultEvent, FaultState, encode
 from splitbrain.core.verdict import Status
-from splitbrain.store.summary_file import HuntedFailure, HuntSummary
+from splitbrain.engine.store.summary_file import HuntedFailure, HuntSummary
 
 
 @pytest.fixture

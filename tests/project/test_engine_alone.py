@@ -32,8 +32,8 @@ sys.meta_path.insert(0, Refuser())
 from rich.console import Console
 from splitbrain import catalog
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.terminal.console import show_result
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.terminal.console import show_result
 from splitbrain.runs.execute import execute
 
 result = execute(eval(sys.argv[1]), store=pathlib.Path("store"), monitor=NullMonitor())
@@ -44,7 +44,7 @@ assert not refused, refused
 # What the reference systems and the workloads share, and what a partition needs.
 COMMON_PLUGINS = (
     *("system_under_test.reference", "system_under_test.client", "system_under_test.schedules"),
-    *("workloads.keyed", "nemeses.partition", "nemeses.grudges"),
+    *("workloads.final_reads", "workloads.keyed", "nemeses.partition", "nemeses.grudges"),
 )
 
 

@@ -6,6 +6,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from rings import MEMBERS
 
 pytestmark = pytest.mark.thorough
 
@@ -13,26 +14,28 @@ BROKEN = {
     "rings": [
         ("runs/execute.py", "import splitbrain.formats.read"),
         ("runs/execute.py", "import splitbrain.nemeses.partition"),
-        ("cluster/vagrant/kind.py", "import splitbrain.hunt.hunt"),
+        ("cluster/vagrant/kind.py", "import splitbrain.search.hunt.hunt"),
     ],
     "layers": [
-        ("core/value.py", "import splitbrain.store.run_directory"),
-        ("generators/__init__.py", "import splitbrain.report"),
-        ("controller/control.py", "import splitbrain.cluster"),
+        ("core/value.py", "import splitbrain.engine.store.run_directory"),
+        ("generators/__init__.py", "import splitbrain.engine.report"),
+        ("engine/controller/control.py", "import splitbrain.cluster"),
         ("nemeses/partition.py", "import splitbrain.checkers"),
         ("checkers/every_run/stats.py", "import splitbrain.workloads"),
-        ("report/terminal/console.py", "import splitbrain.catalog"),
+        ("engine/report/terminal/console.py", "import splitbrain.runs"),
         ("catalog/plugins.py", "import splitbrain.cli.main"),
         ("runs/emulator/guest.py", "import splitbrain.parallel.calls.job"),
     ],
+    "engine-layers": [("engine/controller/control.py", "import splitbrain.engine.report")],
+    "search-layers": [("search/sweep/kind.py", "import splitbrain.search.hunt")],
     "terminal-is-only-layout": [
-        ("report/page/document.py", "import splitbrain.report.terminal.screen"),
+        ("engine/report/page/document.py", "import splitbrain.engine.report.terminal.screen"),
     ],
-    "sweep-is-an-application": [("cli/hunt.py", "import splitbrain.sweep.kind")],
+    "sweep-is-an-application": [("cli/hunt.py", "import splitbrain.search.sweep.kind")],
     "no-circles": [
         ("formats/field_names.py", "import splitbrain.formats.read"),
         ("core/rules.py", "if TYPE_CHECKING: import splitbrain.core.verdict"),
-        ("service/legacy.py", "def later(): import splitbrain.service.model"),
+        ("analysis/recovery/legacy.py", "def later(): import splitbrain.analysis.recovery.model"),
         ("cli/debugging.py", "if TYPE_CHECKING: import splitbrain.cli.run"),
         ("pytest_plugin/sweeping/served.py", "import splitbrain.pytest_plugin.sweeping.hooks"),
     ],
@@ -112,6 +115,12 @@ def test_a_new_package_must_be_given_a_ring(tree: Path) -> None:
         new.unlink()
     assert done.returncode == 1, done.stdout
     assert "splitbrain.new is in no ring" in done.stdout
+
+
+def test_the_rings_name_whole_packages(tree: Path) -> None:
+    names = {name for members in MEMBERS.values() for name in members}
+    modules = {it for it in names if not (tree / "splitbrain" / it.replace(".", "/")).is_dir()}
+    assert modules == {"__main__", "version"}
 
 
 def test_every_contract_is_tried(repository: Path) -> None:

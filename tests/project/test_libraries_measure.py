@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.core.effects import Effect
 from splitbrain.core.journal import MAGIC, FaultEvent, FaultState, encode
-from splitbrain.store.summary_file import HuntedFailure
+from splitbrain.engine.store.summary_file import HuntedFailure
 
 
 @pytest.fixture

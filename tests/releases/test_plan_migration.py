@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.analysis.recovery.legacy import keeps_stored_verdict
 from splitbrain.cli.main import run_command
 from splitbrain.core.facts import Facts
 from splitbrain.core.fault import Schedule
 from splitbrain.core.run import Plan
+from splitbrain.engine.store.run_directory import load_run, plan_from_value, plan_to_value
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import load_replay
-from splitbrain.service.legacy import keeps_stored_verdict
-from splitbrain.store.run_directory import load_run, plan_from_value, plan_to_value
 
 HERE = Path(__file__).parent
 OLDEST = HERE / "e8085e7" / "runs" / "valid"

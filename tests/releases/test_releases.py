@@ -42,8 +42,8 @@ import pytest
 
 from splitbrain import fault_lives
 from splitbrain.cli.main import run_command
+from splitbrain.formats.checking.check import CheckOptions, check_path, show_path
 from splitbrain.runs.simulate import simulate
-from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 from splitbrain.version import __version__
 
 HERE = Path(__file__).parent
@@ -160,7 +160,7 @@ def test_a_run_from_before_there_were_seals_is_asked_about_once(
 
 
 def test_records_of_stored_traces_are_joined_like_tuples():
-    from splitbrain.store.run_directory import load_run
+    from splitbrain.engine.store.run_directory import load_run
 
     traces = load_run(HERE / "e26d206" / "runs" / "valid").evidence.traces
     one, other = traces["n1"].records, traces["n2"].records

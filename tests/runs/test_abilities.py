@@ -10,11 +10,11 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.errors import ContractError
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
-from splitbrain.plugins.adapter import warnings_of
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
 from splitbrain.system_under_test.databases.etcd.system import Etcd
+from splitbrain.user_code.adapter import warnings_of
 
 SYSTEMS = """
 from splitbrain import catalog

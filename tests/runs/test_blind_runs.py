@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 WORKLOAD = """
 from splitbrain.checkers.registers.linearizable import Linearizable

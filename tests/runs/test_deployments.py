@@ -18,15 +18,15 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitFault, Inject, Scenario, Sleep
 from splitbrain.core.verdict import Status
-from splitbrain.planner.planner import Planner
+from splitbrain.engine.report.explanation.fault_effect import hit_text
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import plan_from_value, plan_to_value
 from splitbrain.pytest_plugin import Runner
-from splitbrain.report.explanation.fault_effect import hit_text
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.upgrade_path import count_upgrade_paths, with_upgrade_path
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
+from splitbrain.search.planner.planner import Planner
 from splitbrain.system_under_test.schedules import fault, schedule
 
 SYSTEMS = Path(__file__).parents[1] / "testdata/plugins/released.py"

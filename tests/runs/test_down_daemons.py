@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from splitbrain.controller.evidence import daemon_watch
-from splitbrain.controller.final import final_phase, settler
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.evidence import daemon_watch
+from splitbrain.engine.controller.final import final_phase, settler
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 

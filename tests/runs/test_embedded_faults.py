@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 pytestmark = [pytest.mark.embedded, pytest.mark.slow]

@@ -18,14 +18,14 @@ import pytest
 from splitbrain import catalog
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.embedded.state import parent
-from splitbrain.controller.evidence import fetcher
-from splitbrain.controller.evidence.fetcher import Fetcher
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.evidence import fetcher
+from splitbrain.engine.controller.evidence.fetcher import Fetcher
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = pytest.mark.embedded
 

@@ -20,21 +20,21 @@ import pytest
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.cluster.replay.guest_files import NOT_NEEDED
-from splitbrain.controller.control import Control
-from splitbrain.controller.experiment import Experiment, RunOutcome
-from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import BRANCH, At, Fault, Schedule
 from splitbrain.core.findings import Symptom
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.schedule_validation import without_kinds
 from splitbrain.core.value import Value
-from splitbrain.hunt.failing_trial import shrink_stored
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.experiment import Experiment, RunOutcome
+from splitbrain.engine.controller.lifecycle import Lifecycle
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import OWN_MACHINE, RunDirectory
+from splitbrain.formats.checking.check import show_path
 from splitbrain.runs.emulator.emulated import as_stored, make_set_up_plan
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import OWN_MACHINE, RunDirectory
-from splitbrain.verdicts.check import show_path
+from splitbrain.search.hunt.failing_trial import shrink_stored
 
 BUG = ["--bug", "stale-read", "--seed", "0", "--cluster", "replay"]
 

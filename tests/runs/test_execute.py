@@ -17,16 +17,16 @@ from splitbrain.core.errors import HarnessError, SetupError, StoreError, UsageEr
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.headline import about
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.warnings import brief_warnings
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.headline import about
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.warnings import brief_warnings
+from splitbrain.engine.store.run_directory import RunDirectory
+from splitbrain.formats.checking.check import CheckOptions, check_path, show_path
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import RunDirectory
-from splitbrain.verdicts.check import CheckOptions, check_path, show_path
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 PLAN = Plan(
@@ -163,7 +163,7 @@ def test_the_same_seed_draws_the_same_schedule(memory: ModuleType, tmp_path: Pat
 def test_a_stored_schedule_and_pinned_targets_are_replayed(
     memory: ModuleType, tmp_path: Path
 ) -> None:
-    from splitbrain.store.run_directory import read_resolved, read_schedule, resolved_of
+    from splitbrain.engine.store.run_directory import read_resolved, read_schedule, resolved_of
 
     first = carry_out(PLAN, tmp_path)
     again = replace(PLAN, seed=99, nemeses=(), schedule=read_schedule(first.path))
@@ -308,7 +308,7 @@ def test_a_system_that_refuses_everything_after_healing_is_dead_and_not_unknown(
 ) -> None:
     monkeypatch.setattr(memory.MemorySystem, "facts", {"recovery_bound_s": 1.0, "initial": None})
     # A refused connection after a kill may be a slow start, which overload would excuse.
-    monkeypatch.setattr("splitbrain.verdicts.overload.starved_s", lambda *_: 0.0)
+    monkeypatch.setattr("splitbrain.engine.verdicts.overload.starved_s", lambda *_: 0.0)
 
     def die() -> None:
         if "kill" in memory.CONTROL.steps:
@@ -388,7 +388,7 @@ def test_a_full_store_keeps_what_was_journaled_heals_and_fails_in_one_line(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from splitbrain.core.errors import StoreError
-    from splitbrain.store.journal_file import JournalWriter
+    from splitbrain.engine.store.journal_file import JournalWriter
 
     sound = JournalWriter.append_frame
 

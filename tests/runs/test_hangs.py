@@ -13,15 +13,15 @@ import pytest
 
 from splitbrain.cluster.local_agent import LocalAgent
 from splitbrain.cluster.ssh.control import SshHost
-from splitbrain.controller import stuck_agents
-from splitbrain.controller.background import in_background
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.plugins.heartbeat import Heartbeat
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller import stuck_agents
+from splitbrain.engine.controller.background import in_background
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
+from splitbrain.user_code.heartbeat import Heartbeat
 from splitbrain.util.polling import tries
 
 DURABLE = f"{Path(__file__).parents[1]}/testdata/plugins/durable.py:Durable"
@@ -60,13 +60,13 @@ class BreaksAgent:
 """
 COMMAND = """
 from splitbrain import __main__
-from splitbrain.plugins import heartbeat
+from splitbrain.user_code import heartbeat
 heartbeat.GRACE_S = 2.0
 __main__.entry()
 """
 IS_SUSPENDED = """
 import os, signal, time
-from splitbrain.plugins import heartbeat
+from splitbrain.user_code import heartbeat
 heartbeat.GRACE_S = 1.0
 heartbeat.HEARTBEAT.enable()
 heartbeat.HEARTBEAT.beat(0.5)
@@ -75,7 +75,7 @@ heartbeat.HEARTBEAT.beat(0)
 time.sleep(4)
 """
 IN_PYTEST = """
-from splitbrain.plugins import heartbeat
+from splitbrain.user_code import heartbeat
 heartbeat.GRACE_S = 2.0
 
 def test_it(splitbrain):

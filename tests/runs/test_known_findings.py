@@ -11,9 +11,9 @@ from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Failure, Status, Verdict
-from splitbrain.findings.explained import how_to_avoid, match_known_findings
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.page.document import page
+from splitbrain.engine.findings.explained import how_to_avoid, match_known_findings
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.engine.report.page.document import page
 
 PLAN = Plan(system="hazelcast", workload="register", node_count=3)
 STALE, LOST = Failure("linearizable", "stale-read"), Failure("linearizable", "lost-write")

@@ -6,9 +6,9 @@ import pytest
 
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status, found_anomalies
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 MEMORY = Path(__file__).parents[1] / "testdata" / "plugins" / "memory.py"
 SYSTEM = """

@@ -11,7 +11,7 @@ from splitbrain.core.exit_code import BAD_USAGE
 from splitbrain.core.fault import At, Condition, Fault, ResolvedFault, Schedule, When
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 

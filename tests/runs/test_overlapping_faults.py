@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from splitbrain import catalog
-from splitbrain.controller.clients.interpreter import RealTimeInterpreter
-from splitbrain.controller.faults.scheduler import Scheduler
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.clients.interpreter import RealTimeInterpreter
+from splitbrain.engine.controller.faults.scheduler import Scheduler
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 PLAN = Plan(

@@ -6,9 +6,9 @@ import pytest
 
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 

@@ -7,7 +7,7 @@ import pytest
 
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 

@@ -11,7 +11,7 @@ from splitbrain.cli.main import run_command
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject, Scenario, Sleep
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 SHORT = ["--nodes", "3", "--nemesis", "none", "--time-limit", "1", "--concurrency", "3"]

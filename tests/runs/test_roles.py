@@ -5,10 +5,10 @@ import pytest
 from splitbrain import At, ConnectedClient, DaemonSpec, Fault, Ok, Role, Schedule, System
 from splitbrain.core.errors import ContractError, UsageError
 from splitbrain.core.roles import assign_nodes_to_roles, recorded_roles, roles_from
-from splitbrain.hunt.plans import choose_plan_for_seed, make_base_plans
-from splitbrain.plugins.adapter import warnings_of
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.search.hunt.plans import choose_plan_for_seed, make_base_plans
+from splitbrain.user_code.adapter import warnings_of
 
 
 class Layered:

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.core.errors import UsageError
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.early_stop import require_early_stop_support
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.controller.control import Control
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
 LIMIT_S = 100.0

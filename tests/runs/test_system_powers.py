@@ -9,9 +9,9 @@ from splitbrain import DaemonSpec, Fail, LogLines, Ok, ask_every_node
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import resolved_of
 from splitbrain.runs.execute import execute
-from splitbrain.store.run_directory import resolved_of
 
 pytestmark = pytest.mark.embedded
 SCHEMA = "/var/lib/files/schema"

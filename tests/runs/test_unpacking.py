@@ -3,7 +3,7 @@
 import io
 import tarfile
 
-from splitbrain.store.unpacking import unpack
+from splitbrain.engine.store.unpacking import unpack
 
 
 def archive(files: dict[str, bytes | str]) -> bytes:

@@ -15,7 +15,7 @@ from splitbrain.core.fault import ClusterView
 from splitbrain.core.nemesis import resolved_by
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.run import Plan
-from splitbrain.nemeses import upgrade
+from splitbrain.nemeses.restarts import upgrade
 from splitbrain.runs.preparation import upgrade_releases
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.upgrade_path import with_upgrade_path

@@ -13,10 +13,10 @@ from splitbrain.core.run import Plan
 from splitbrain.core.scenario import AwaitOldData
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import KEPT_KEYS
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.page.document import page
 from splitbrain.pytest_plugin import Runner
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.page.document import page
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.upgrade_path import with_upgrade_path

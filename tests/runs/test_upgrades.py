@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from splitbrain.controller.faults.upgrade import Upgrades
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.faults.upgrade import Upgrades
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 

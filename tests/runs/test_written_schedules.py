@@ -8,12 +8,12 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import After, Condition, Schedule, When
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.verdict import Status
+from splitbrain.engine.store.run_directory import plan_from_value, plan_to_value
+from splitbrain.formats.checking.check import show_path
 from splitbrain.pytest_plugin import Runner
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.shrinking.plan_edits import with_faults
-from splitbrain.store.run_directory import plan_from_value, plan_to_value
 from splitbrain.system_under_test.schedules import fault, schedule
-from splitbrain.verdicts.check import show_path
 
 FIRST = fault("first", "stop", 0.5, 1.0, ["n1"])
 ROLLING = schedule(FIRST, fault("second", "stop", After("first", healed=True), 0.2, ["n2"]))

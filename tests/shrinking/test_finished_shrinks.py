@@ -5,9 +5,9 @@ import shutil
 
 from splitbrain.core.findings import Needs, Symptom, Tally
 from splitbrain.core.run import Plan
-from splitbrain.findings.by_name import resolve_finding_argument
-from splitbrain.store.needs_file import NEEDS, finished_shrink, origin_of, write_needs
-from splitbrain.store.summary_file import HuntedFailure, HuntSummary, SummaryFile
+from splitbrain.engine.findings.by_name import resolve_finding_argument
+from splitbrain.engine.store.needs_file import NEEDS, finished_shrink, origin_of, write_needs
+from splitbrain.engine.store.summary_file import HuntedFailure, HuntSummary, SummaryFile
 
 LOST, STALE = Symptom("set", "lost-element"), Symptom("set", "stale-read")
 MEASURED = Needs((), Tally(3, 3))

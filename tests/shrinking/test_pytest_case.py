@@ -15,9 +15,9 @@ from splitbrain.core.fault import After, At, Condition, Fault, Schedule, When
 from splitbrain.core.findings import NeededFault, Needs, Symptom, Tally
 from splitbrain.core.run import Plan, PlannedOperation
 from splitbrain.core.scenario import AwaitFailover, Inject, Scenario, Sleep
+from splitbrain.engine.store.needs_file import read_needs
 from splitbrain.pytest_plugin import Runner
 from splitbrain.shrinking.pytest_case import regression_test
-from splitbrain.store.needs_file import read_needs
 
 
 @pytest.fixture(autouse=True)

@@ -26,7 +26,7 @@ from splitbrain.core.scenario import (
     Sleep,
 )
 from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown, valid
-from splitbrain.findings.incidents import Incident
+from splitbrain.engine.findings.incidents import Incident
 from splitbrain.parallel.clusters.pool import Run
 from splitbrain.shrinking.attempt_outcome import Attempt, attempt_of
 from splitbrain.shrinking.attempts import Attempts

@@ -7,7 +7,7 @@ import pytest
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.shrinking.stored_run import shrink
 

@@ -15,14 +15,14 @@ from rich.console import Console
 from splitbrain import catalog
 from splitbrain.cli.main import run_command
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.terminal.shrunk import show_shrunk, shrunk_as_json
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.terminal.shrunk import show_shrunk, shrunk_as_json
+from splitbrain.engine.store.needs_file import read_needs
+from splitbrain.engine.store.run_directory import create_run, load_run
 from splitbrain.runs.execute import execute
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.plan_edits import at_recorded_times, with_faults, with_fixed_targets
 from splitbrain.shrinking.stored_run import shrink
-from splitbrain.store.needs_file import read_needs
-from splitbrain.store.run_directory import create_run, load_run
 
 FAULTS, OPERATIONS = 3, 8
 MORE_OPERATIONS = {"no-failover": 12}

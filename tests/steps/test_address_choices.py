@@ -9,9 +9,9 @@ import pytest
 from splitbrain import UsageError
 from splitbrain.cluster.agent.network.loopback import stays_on_node
 from splitbrain.cluster.embedded.subnet import LOOPBACK_SUBNETS, Subnet
-from splitbrain.controller.script.relay_process import RELAYED, Event
-from splitbrain.controller.script.relayed_connections import RelayedConnections
 from splitbrain.core.script import ClusterDescription, UseAddress
+from splitbrain.engine.controller.script.relay_process import RELAYED, Event
+from splitbrain.engine.controller.script.relayed_connections import RelayedConnections
 from splitbrain.pytest_plugin.steps import addresses as module
 from splitbrain.pytest_plugin.steps.sites import Site
 from splitbrain.util.linux import TcpSocket

@@ -16,14 +16,14 @@ from driver_steps import ISOLATED, TESTS
 from splitbrain import DaemonSpec, UsageError
 from splitbrain.cluster.embedded.subnet import LOOPBACK_SUBNETS, ORDINARY_SUBNETS
 from splitbrain.cluster.embedded.user_namespace import has_one_id
-from splitbrain.controller.faults.effect_recorder import EffectRecorder
-from splitbrain.controller.script.borrowing import SOCKETS
-from splitbrain.controller.script.relayed_connections import RelayedConnections
-from splitbrain.controller.script.sockets import SocketLender, read_to_end
 from splitbrain.core.facets import Testbed
 from splitbrain.core.host import Topology
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import ClusterDescription
+from splitbrain.engine.controller.faults.effect_recorder import EffectRecorder
+from splitbrain.engine.controller.script.borrowing import SOCKETS
+from splitbrain.engine.controller.script.relayed_connections import RelayedConnections
+from splitbrain.engine.controller.script.sockets import SocketLender, read_to_end
 from splitbrain.pytest_plugin.steps import relay, sites
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.handover import is_moved

@@ -6,10 +6,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from splitbrain import WaitTimeoutError
-from splitbrain.controller.script.live_test import LiveTest
 from splitbrain.core.rules import Rule
 from splitbrain.core.script import Answer, ClusterDescription, End, Script
 from splitbrain.core.verdict import Status
+from splitbrain.engine.controller.script.live_test import LiveTest
 from splitbrain.pytest_plugin.steps.block import Block
 
 CLUSTER = ClusterDescription(nodes=("n1",), client_nodes=(), roles={}, recovery_bound_s=1, pace=1)

@@ -4,13 +4,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.controller.script.client_directions import ClientDirections
-from splitbrain.controller.script.recorded_operations import RecordedOperations
 from splitbrain.core.client import Directions
 from splitbrain.core.effects import Effect
 from splitbrain.core.journal import FaultEvent, FaultState, Invoke
 from splitbrain.core.meanings import BUILT_IN_MEANINGS
 from splitbrain.core.script import BeginOperation, EndOperation
+from splitbrain.engine.controller.script.client_directions import ClientDirections
+from splitbrain.engine.controller.script.recorded_operations import RecordedOperations
 
 
 def hit(node, effect=Effect.ENDS_PROCESS, state=FaultState.ACTIVE):

@@ -8,7 +8,6 @@ from made_hosts import finish
 from timed_runs import fault, ns
 
 from splitbrain import Objectives, UsageError
-from splitbrain.controller.script.client_steps import ClientSteps, describe_completion
 from splitbrain.core.journal import Complete
 from splitbrain.core.script import (
     AwaitOperations,
@@ -17,6 +16,7 @@ from splitbrain.core.script import (
     PauseLoad,
     SourceLine,
 )
+from splitbrain.engine.controller.script.client_steps import ClientSteps, describe_completion
 
 BOUND_S = 10
 LINE = SourceLine("test_it.py", 1, "with cluster.require(max_failed=0):")

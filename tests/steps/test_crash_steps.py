@@ -9,8 +9,6 @@ from made_hosts import READY_TIMEOUT_S, Clock, finish, make_cluster
 from msgspec import convert, structs
 
 from splitbrain import System, UsageError
-from splitbrain.controller.script import crash_steps, recovery_check
-from splitbrain.controller.script.image_archive import write_archives
 from splitbrain.core.crash_states import (
     JudgeRecovery,
     Layout,
@@ -24,6 +22,8 @@ from splitbrain.core.crash_states import (
 from splitbrain.core.journal import Invoke
 from splitbrain.core.log_marks import ACTION_MARK, EXPECTED_EXIT_MARK
 from splitbrain.core.verdict import Anomaly
+from splitbrain.engine.controller.script import crash_steps, recovery_check
+from splitbrain.engine.controller.script.image_archive import write_archives
 
 BOUND_S, PATIENCE_S = 10.0, 2.0
 WRITE = Invoke(process=0, session=0, f="write", key="k", argument=1, time_ns=-(10**9))

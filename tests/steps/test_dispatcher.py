@@ -5,9 +5,6 @@ from unittest.mock import Mock
 import pytest
 from made_hosts import Clock
 
-from splitbrain.controller.script import dispatcher
-from splitbrain.controller.script.resumed_source import ResumedSource
-from splitbrain.controller.script.stored_script import StoredScript
 from splitbrain.core.objectives import Objectives
 from splitbrain.core.scenario import Heal, Inject, Sleep
 from splitbrain.core.script import (
@@ -20,6 +17,9 @@ from splitbrain.core.script import (
     Script,
     SourceLine,
 )
+from splitbrain.engine.controller.script import dispatcher
+from splitbrain.engine.controller.script.resumed_source import ResumedSource
+from splitbrain.engine.controller.script.stored_script import StoredScript
 
 LINE = SourceLine("test_it.py", 1, "")
 

@@ -7,12 +7,12 @@ from unittest.mock import Mock
 import pytest
 from made_hosts import Clock, Daemons, finish
 
-from splitbrain.controller.script.fault_steps import FaultSteps
 from splitbrain.core.effects import KILL
 from splitbrain.core.journal import FaultState
 from splitbrain.core.operating import AwaitArmed
 from splitbrain.core.scenario import AwaitFault, Heal, Inject
 from splitbrain.core.script import SourceLine, StepStatus
+from splitbrain.engine.controller.script.fault_steps import FaultSteps
 
 LINE = SourceLine("test_it.py", 7, "")
 

@@ -10,11 +10,11 @@ import pytest
 from made_hosts import Clock
 
 from splitbrain import StepError
-from splitbrain.controller.script.idle_faults import IdleFaults
 from splitbrain.core.effects import Effect
 from splitbrain.core.operation import Outcome
 from splitbrain.core.scenario import AwaitFault, Heal, Sleep
 from splitbrain.core.script import Call, End, SourceLine, TryCondition, UseAddress
+from splitbrain.engine.controller.script.idle_faults import IdleFaults
 from splitbrain.generators.processes import Completion
 from splitbrain.pytest_plugin.steps import thread_errors
 from splitbrain.pytest_plugin.steps.outcomes import Ending, LiveCompletion

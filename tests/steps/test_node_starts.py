@@ -8,12 +8,12 @@ import pytest
 from made_hosts import SPEC, START_S, Clock, finish, make_cluster, tolerate_one
 
 from splitbrain import StepError, System, UsageError
-from splitbrain.controller.script.daemon_steps import DaemonSteps, KeptDown
-from splitbrain.controller.script.node_setup import NodeSetup
 from splitbrain.core.log_marks import ACTION_MARK, EXPECTED_EXIT_MARK
 from splitbrain.core.operating import KeepDown, Parcel, PutFile, SpecChange, StartNodes
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.script import Script, StepStatus
+from splitbrain.engine.controller.script.daemon_steps import DaemonSteps, KeptDown
+from splitbrain.engine.controller.script.node_setup import NodeSetup
 
 NODES = ("n1", "n2", "n3")
 FAST = SpecChange("db", ("db",), ("db", "--fast"))

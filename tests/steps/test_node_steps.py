@@ -8,8 +8,6 @@ import pytest
 from made_hosts import Clock, finish, make_cluster
 
 from splitbrain import System, UsageError
-from splitbrain.controller.optional_probes import GaveUpError
-from splitbrain.controller.script.node_steps import NodeSteps
 from splitbrain.core.errors import PluginError
 from splitbrain.core.script import (
     AwaitLeader,
@@ -19,6 +17,8 @@ from splitbrain.core.script import (
     StepStatus,
     WatchLog,
 )
+from splitbrain.engine.controller.optional_probes import GaveUpError
+from splitbrain.engine.controller.script.node_steps import NodeSteps
 
 LINE = SourceLine("test_it.py", 1, "")
 

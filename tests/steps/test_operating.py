@@ -9,7 +9,6 @@ from splitbrain import DaemonSpec, UsageError
 from splitbrain.checkers.every_run.expected_exits import blank_expected_exits
 from splitbrain.checkers.every_run.log_patterns import DEFECT_EXIT_MARKS
 from splitbrain.cli.trust import needing_trust
-from splitbrain.controller.script.node_setup import list_withheld
 from splitbrain.core.crash_states import Layout, RestoreImage
 from splitbrain.core.evidence import Log
 from splitbrain.core.log_marks import ACTION_MARK, EXPECTED_EXIT_MARK
@@ -24,6 +23,7 @@ from splitbrain.core.script import (
     read_stopped_nodes,
 )
 from splitbrain.core.spec_changes import apply_changes, collect_changes, encode_spec
+from splitbrain.engine.controller.script.node_setup import list_withheld
 
 SPEC = DaemonSpec(name="db", argv=("/db", "-a", "1"), env={"A": "1"}, ready=lambda host: True)
 

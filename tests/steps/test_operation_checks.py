@@ -6,10 +6,10 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain import Function, UsageError, Vocabulary
-from splitbrain.controller.script import recorded_operations
-from splitbrain.controller.script.operation_checks import require_valid_operation
 from splitbrain.core.operation import Kind
 from splitbrain.core.script import Send
+from splitbrain.engine.controller.script import recorded_operations
+from splitbrain.engine.controller.script.operation_checks import require_valid_operation
 
 
 def expect_refusal(text, *, is_refused):

@@ -5,10 +5,10 @@ from contextlib import nullcontext, suppress
 from functools import partial
 
 import pytest
-from recovery import hurried_stores
+from analysis.recovery import hurried_stores
 from sickly_store import SicklyStore
 
-from splitbrain.sweep.witness import Job, Witness
+from splitbrain.search.sweep.witness import Job, Witness
 
 pytestmark = pytest.mark.thorough
 

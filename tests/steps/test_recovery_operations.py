@@ -6,13 +6,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from splitbrain.controller.script.recovery_operations import RecoveryOperations, plan_write
 from splitbrain.core.client import ABSENT_ERROR_PREFIX
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.evidence import from_journal
 from splitbrain.core.journal import Complete, Invoke, Note, Observe
 from splitbrain.core.meanings import BUILT_IN_MEANINGS
 from splitbrain.core.workload import Load
+from splitbrain.engine.controller.script.recovery_operations import RecoveryOperations, plan_write
 from splitbrain.workloads.register import Register
 
 WRITE = Invoke(process=0, session=0, f="write", key="a", argument=1, time_ns=-9)

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from splitbrain import DaemonSpec, UsageError
-from splitbrain.controller.script.sockets import SocketLender
 from splitbrain.core.errors import HarnessError
+from splitbrain.engine.controller.script.sockets import SocketLender
 from splitbrain.pytest_plugin.steps import relay, socket_hooks
 
 ALIAS = "127.64.0.1"

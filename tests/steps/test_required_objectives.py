@@ -8,14 +8,14 @@ from rich.console import Console
 
 from splitbrain import Objectives, UsageError
 from splitbrain.core.verdict import unknown
+from splitbrain.engine.report.exports.as_json import result_as_json
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.report.page.document import page
+from splitbrain.engine.report.terminal.shrunk import show_shrunk
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.pytest_plugin.suite_entries import summarize_runs
-from splitbrain.report.exports.as_json import result_as_json
-from splitbrain.report.null_monitor import NullMonitor
-from splitbrain.report.page.document import page
-from splitbrain.report.terminal.shrunk import show_shrunk
 from splitbrain.shrinking.stored_run import shrink
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 pytestmark = pytest.mark.thorough
 

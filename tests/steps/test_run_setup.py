@@ -8,16 +8,16 @@ import pytest
 from made_hosts import SPEC, Clock, make_cluster
 
 from splitbrain import Role, System, UsageError
-from splitbrain.controller.script.channel import Channel
-from splitbrain.controller.script.leaders import Leaders
-from splitbrain.controller.script.live_test import LiveTest
-from splitbrain.controller.script.node_setup import NodeSetup
-from splitbrain.controller.script.scripted_run import apply_test_setup, lend_sockets
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.host import Topology
 from splitbrain.core.operating import SpecChange
 from splitbrain.core.run import Plan
 from splitbrain.core.script import AwaitLeader, Script
+from splitbrain.engine.controller.script.channel import Channel
+from splitbrain.engine.controller.script.leaders import Leaders
+from splitbrain.engine.controller.script.live_test import LiveTest
+from splitbrain.engine.controller.script.node_setup import NodeSetup
+from splitbrain.engine.controller.script.scripted_run import apply_test_setup, lend_sockets
 
 CHANGES = {"n1": (SpecChange("db", ("db",), ("db", "--fast")),)}
 
@@ -49,7 +49,7 @@ def test_sockets_are_lent_only_to_a_live_test_on_hosts(
     monkeypatch, has_test, is_live, is_simulated, lends
 ):
     lender = Mock()
-    monkeypatch.setattr("splitbrain.controller.script.scripted_run.SocketLender", lender)
+    monkeypatch.setattr("splitbrain.engine.controller.script.scripted_run.SocketLender", lender)
     run = make_run()
     run.cluster.cluster_kind.is_simulated = is_simulated
     run.experiment.script.source.folder = "/folder" if is_live else None

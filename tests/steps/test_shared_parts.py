@@ -12,8 +12,8 @@ import pytest
 from splitbrain import Checker, Verdict
 from splitbrain.core.errors import UsageError
 from splitbrain.core.script import read_transcript
-from splitbrain.verdicts.check import check_path, show_path
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path, show_path
 
 PRELUDE = """
 import pytest
@@ -151,7 +151,7 @@ class TestHarm:
 """
 MANY = """
 import json
-from splitbrain.verdicts import parts
+from splitbrain.engine.verdicts import parts
 
 sizes = []
 judge_all = parts.judge_all

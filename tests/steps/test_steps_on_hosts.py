@@ -9,7 +9,7 @@ import time
 import pytest
 
 from splitbrain import Status, StepError, UsageError, WaitTimeoutError, fault_lives
-from splitbrain.verdicts.check import show_path
+from splitbrain.formats.checking.check import show_path
 
 PYTEST = (sys.executable, "-m", "pytest", "-q", "--assert=plain", "--splitbrain-store=store")
 DEADLINE_S = 120

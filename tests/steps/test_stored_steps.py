@@ -8,7 +8,6 @@ from msgspec import structs
 
 from splitbrain import Status, fault_lives
 from splitbrain.cli.trust import needing_trust
-from splitbrain.controller.script.stored_script import StoredScript
 from splitbrain.core.run import Plan
 from splitbrain.core.scenario import Inject
 from splitbrain.core.script import (
@@ -21,12 +20,13 @@ from splitbrain.core.script import (
     Send,
     SourceLine,
 )
+from splitbrain.engine.controller.script.stored_script import StoredScript
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import show_path
 from splitbrain.pytest_plugin import Runner
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.simulate import simulate
 from splitbrain.shrinking.excerpts import Candidate, excerpts_of
 from splitbrain.shrinking.stored_run import shrink
-from splitbrain.verdicts.check import show_path
 
 LINE = SourceLine("test_it.py", 1, "")
 

@@ -17,9 +17,9 @@ from splitbrain import (
     UsageError,
     WaitTimeoutError,
 )
-from splitbrain.controller.script.leaders import Leaders
 from splitbrain.core.script import AwaitLeader
-from splitbrain.plugins.role_systems import WithRoleSystems
+from splitbrain.engine.controller.script.leaders import Leaders
+from splitbrain.user_code.role_systems import WithRoleSystems
 
 
 class Mirrored(System):

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from splitbrain.core.run import Plan
-from splitbrain.hunt.campaign import Campaign
-from splitbrain.hunt.runner import ExecutorRunner
-from splitbrain.hunt.search import search
 from splitbrain.parallel.calls import open_executor
+from splitbrain.search.hunt.campaign import Campaign
+from splitbrain.search.hunt.runner import ExecutorRunner
+from splitbrain.search.hunt.search import search
 from splitbrain.util.signals import collected_interrupts
 
 

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from splitbrain.core.host import Topology
 from splitbrain.core.system import System
-from splitbrain.nemeses.deployment import Deployment
+from splitbrain.nemeses.restarts.deployment import Deployment
 
 
 def make_deployment(nodes=("n1", "n2", "n3")):

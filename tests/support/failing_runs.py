@@ -9,12 +9,12 @@ from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Anomaly, Status, invalid
-from splitbrain.findings.accepted import read_accepted
-from splitbrain.findings.incidents import split_into_incidents
-from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.hunt import Hunt
-from splitbrain.hunt.trial import summarize_trial
-from splitbrain.store.summary_file import SummaryFile
+from splitbrain.engine.findings.accepted import read_accepted
+from splitbrain.engine.findings.incidents import split_into_incidents
+from splitbrain.engine.store.summary_file import SummaryFile
+from splitbrain.search.hunt.branches import Branches
+from splitbrain.search.hunt.hunt import Hunt
+from splitbrain.search.hunt.trial import summarize_trial
 
 PLAN = Plan(system="db/mydb.py", workload="register", node_count=3)
 ALL = "n1 n2 n3"

@@ -11,8 +11,8 @@ from splitbrain.core.file_operations import FileOperation, FilePoint, FileRecord
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Header, Invoke, Phase
 from splitbrain.core.run import Plan
 from splitbrain.core.script import HISTORY_RESETS
-from splitbrain.store.run_directory import RunDirectory
-from splitbrain.sweep.file_points import survey_files
+from splitbrain.engine.store.run_directory import RunDirectory
+from splitbrain.search.sweep.file_points import survey_files
 
 SETUP_NS, MAIN_NS, END_NS = 1000, 2000, 9000
 PLAN = Plan(system="raft", workload="register", nemeses=("kill",))

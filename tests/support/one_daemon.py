@@ -6,11 +6,11 @@ from typing import Any
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.errors import NotInjectedYetError, NotReadyYetError, StillInjectingError
 from splitbrain.core.fault import At, ClusterView, Fault, Injection
 from splitbrain.core.randomness import Keyed
 from splitbrain.core.system import DaemonSpec, System
+from splitbrain.engine.controller.faults.testbed import make_testbed
 from splitbrain.util.polling import tries
 
 FAILPOINT_PORT = 22381

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from splitbrain.controller.clients.client_process import Assignment
 from splitbrain.core.operation import REGISTER
+from splitbrain.engine.controller.clients.client_process import Assignment
 
 SYSTEM = """
 class OnlyClients:

@@ -6,7 +6,7 @@ import random
 from dataclasses import dataclass, field, replace
 
 from splitbrain.core.file_operations import FileOperation, FilePoint, FileRecord, InitialFile
-from splitbrain.sweep.crash_images import Crash, Image
+from splitbrain.search.sweep.crash_images import Crash, Image
 
 PAGE = 4096
 TOP = "/data"

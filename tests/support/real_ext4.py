@@ -26,7 +26,7 @@ from plain_disk import INITIAL, PAGE, TOP, Seen, draw_record, look_at
 
 from splitbrain.cluster.embedded.disk import IMAGE, prepare_disk
 from splitbrain.core.file_operations import FileOperation, FileRecord
-from splitbrain.sweep.crash_images import Crash, CrashImages
+from splitbrain.search.sweep.crash_images import Crash, CrashImages
 
 OPTIONS = "loop,noatime,noauto_da_alloc,commit=300"
 # EXT4_IOC_SHUTDOWN never writes data. Its flag says whether the journal commits first.

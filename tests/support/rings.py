@@ -10,7 +10,7 @@ _SETTINGS = tomllib.loads((_REPOSITORY / "pyproject.toml").read_text())["tool"][
 (_CONTRACT,) = (contract for contract in _SETTINGS["contracts"] if contract["id"] == "rings")
 
 MEMBERS: dict[str, list[str]] = {ring: _CONTRACT[ring] for ring in _TOOL["RINGS"]}
-"""For each ring, the packages and modules that the contract lists."""
+"""For each ring, the packages that the contract lists."""
 
 
 def ring_of(module: str) -> str | None:

@@ -53,8 +53,8 @@ def is_untouched(run: Path) -> bool:
 
 def require_same_verdicts(run: Path) -> None:
     """Assert that checking a run again gives the stored statuses, signatures and rules."""
-    from splitbrain.store.result_file import result_if_readable
-    from splitbrain.verdicts.check import CheckOptions, check_path
+    from splitbrain.engine.store.result_file import result_if_readable
+    from splitbrain.formats.checking.check import CheckOptions, check_path
 
     stored = result_if_readable(json.loads((run / "result.json").read_bytes()))
     if stored is None or stored.version != __version__ or _was_cut_short(stored):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from splitbrain.cluster.embedded.state import parent
 from splitbrain.core.run import Plan, RunResult
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.kept_hosts import KeptHosts
 from splitbrain.runs.preparation.prepare import prepare

@@ -16,7 +16,7 @@ from splitbrain.cluster.sim.disk import SimDisks
 from splitbrain.cluster.sim.hosts import SimDaemons, SimHosts
 from splitbrain.cluster.sim.network import SimNetwork
 from splitbrain.cluster.sim.node import SimNode
-from splitbrain.report.explanation.what_happened import step_lines
+from splitbrain.engine.report.explanation.what_happened import step_lines
 
 ROUNDING_S = 0.00101
 LINE = re.compile(r" *(?:(-?[\d.]+) to )?(-?[\d.]+) s  (.*)")

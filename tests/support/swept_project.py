@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from splitbrain.store.sweep_file import list_sweeps
+from splitbrain.engine.store.sweep_file import list_sweeps
 
 SUPPORT = Path(__file__).parent
 PRELUDE = """

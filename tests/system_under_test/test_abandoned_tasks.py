@@ -9,11 +9,11 @@ from contextlib import suppress
 from unittest.mock import Mock
 
 from splitbrain import ConnectedClient, Ok
-from splitbrain.controller.clients.client_thread import ClientThread
+from splitbrain.engine.controller.clients.client_thread import ClientThread
 
 CATCHES_EVERYTHING = """
 import asyncio, gc, os
-from splitbrain.plugins.event_loop import EventLoop
+from splitbrain.user_code.event_loop import EventLoop
 
 async def retry(leave=os._exit, freed=GeneratorExit):
     while True:

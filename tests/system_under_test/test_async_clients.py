@@ -9,9 +9,9 @@ from contextlib import closing
 import pytest
 
 from splitbrain import ConnectedClient, Fail, Info, Meaning, Ok, Topology
-from splitbrain.controller.clients.client_thread import call_client, open_client
 from splitbrain.core.client import with_addresses
-from splitbrain.plugins.tracebacks import is_programming_error
+from splitbrain.engine.controller.clients.client_thread import call_client, open_client
+from splitbrain.user_code.tracebacks import is_programming_error
 
 ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2"}
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain import ConnectedClient, Ok
-from splitbrain.controller.clients.client_thread import ClientThreads
 from splitbrain.core.client import Directions
+from splitbrain.engine.controller.clients.client_thread import ClientThreads
 
 NEVER_NS = 2**62
 

@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from splitbrain.cluster.sim.simulator import Simulator
-from splitbrain.controller.clients.virtual_listener import VirtualListener
 from splitbrain.core.client import (
     Answer,
     NoReply,
@@ -25,6 +24,7 @@ from splitbrain.core.client import (
     Unreachable,
 )
 from splitbrain.core.simulated import OnlySimulated
+from splitbrain.engine.controller.clients.virtual_listener import VirtualListener
 from splitbrain.system_under_test.reference.connection import Connection
 from splitbrain.system_under_test.reference.node import bundle
 from splitbrain.system_under_test.reference.node.effects import (

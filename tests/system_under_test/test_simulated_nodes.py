@@ -23,8 +23,8 @@ from splitbrain.core.simulated import (
     Step,
 )
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.campaign import ANOTHER_RUN
 from splitbrain.runs.simulate import simulate
+from splitbrain.search.hunt.campaign import ANOTHER_RUN
 from splitbrain.system_under_test.reference.node.durable import read_image
 from splitbrain.system_under_test.reference.node.effects import (
     Effect,

@@ -19,9 +19,9 @@ from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
 from splitbrain.core.workload import Load
 from splitbrain.generators import simulate
-from splitbrain.hunt.seeded_plan import vary_plan_by_seed
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.simulate import simulate as simulate_run
+from splitbrain.search.hunt.seeded_plan import vary_plan_by_seed
 
 RACING = [
     name

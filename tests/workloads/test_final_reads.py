@@ -185,7 +185,7 @@ def test_a_failed_read_is_repeated_before_most_other_keys_of_a_long_run() -> Non
 
 
 def test_long_runs_have_more_time_for_final_reads(monkeypatch) -> None:
-    monkeypatch.setattr("splitbrain.controller.final.final_phase.FINAL_LIMIT_S", 1e-6)
+    monkeypatch.setattr("splitbrain.engine.controller.final.final_phase.FINAL_LIMIT_S", 1e-6)
     plan = Plan(system="raft", workload="register", cluster="sim", node_count=1, nemeses=())
     plan = replace(plan, time_limit_s=30.0, rate_hz=5.0, parameters={"ops_per_key": 3})
     evidence = simulate(plan).evidence

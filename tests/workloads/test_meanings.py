@@ -19,11 +19,11 @@ from splitbrain.core.meanings import Meanings, declaration_facts
 from splitbrain.core.operation import READ, Kind, Operation, Outcome
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import figures
-from splitbrain.report.explanation.operation_words import is_change, operation_sentence
-from splitbrain.report.page.fates import Fate, fates
+from splitbrain.engine.report.explanation.operation_words import is_change, operation_sentence
+from splitbrain.engine.report.page.fates import Fate, fates
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.workloads.readers import reader_count
+from splitbrain.workloads.shared.readers import reader_count
 
 OWN = Vocabulary.of(
     Function(name="get", reads=True),

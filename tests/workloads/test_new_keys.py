@@ -12,7 +12,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.workload import Load
 from splitbrain.generators import simulate
-from splitbrain.workloads.derived import KeyRenaming, NewKeys, Renamed
+from splitbrain.workloads.shared.derived import KeyRenaming, NewKeys, Renamed
 
 NAMES = KeyRenaming(1_000_000)
 

@@ -9,15 +9,15 @@ from splitbrain import Status, catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import OLD_DATA
 from splitbrain.core.run import FOR_FAILOVER, Plan
-from splitbrain.hunt.plans import make_base_plans
-from splitbrain.planner.planner import Planner
-from splitbrain.report.explanation.clues import clue_sections, clues_of
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.explanation.clues import clue_sections, clues_of
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.replay import load_replay
 from splitbrain.runs.simulate import simulate
+from splitbrain.search.hunt.plans import make_base_plans
+from splitbrain.search.planner.planner import Planner
 from splitbrain.shrinking.stored_run import shrink
 
 PLUGINS = Path(__file__).parents[1] / "testdata" / "plugins"

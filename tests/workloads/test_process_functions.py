@@ -11,7 +11,7 @@ from splitbrain import Fail, Load, Ok, Outcome, Process, Workload
 from splitbrain.core.errors import PluginError
 from splitbrain.core.randomness import Keyed
 from splitbrain.generators import mix, mixed, once, quick, repeat, simulate
-from splitbrain.workloads.derived import KeyRenaming, NewKeys
+from splitbrain.workloads.shared.derived import KeyRenaming, NewKeys
 
 LOAD = Load(
     seed=1,

@@ -9,8 +9,8 @@ from splitbrain.core.operation import QUEUE, REGISTER
 from splitbrain.core.run import Plan, planned_of
 from splitbrain.runs.simulate import simulate
 from splitbrain.workloads.keyed import gets_short_turns
-from splitbrain.workloads.readers import choose_worker_timeouts, reader_count
 from splitbrain.workloads.register import Register
+from splitbrain.workloads.shared.readers import choose_worker_timeouts, reader_count
 
 PLAN = Plan(
     system="raft",

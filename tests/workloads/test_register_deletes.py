@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import found_anomalies
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.generators.limits import limit
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.workloads.register import Register

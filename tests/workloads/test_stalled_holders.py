@@ -12,9 +12,9 @@ from splitbrain.core.history import History
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.run import Plan
 from splitbrain.core.workload import Load
-from splitbrain.hunt.seeded_plan import vary_plan_by_seed
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.search.hunt.seeded_plan import vary_plan_by_seed
 from splitbrain.system_under_test.protocols.redis import RedisProtocol
 from splitbrain.workloads.mutex import Mutexes
 

@@ -15,22 +15,22 @@ from functools import cache
 from typing import Any
 
 # `StoreRun` names these by text. Importing them makes their files part of the cases' definition.
-import recovery.exempt_stores
-import recovery.order_store  # noqa: F401
+import analysis.recovery.exempt_stores
+import analysis.recovery.order_store  # noqa: F401
+from analysis.recovery.cases import BRIEF, BRIEF_S, LASTING, cases
+from analysis.recovery.partial_cases import limited_cases, partial_cases, stale_cases
+from analysis.recovery.test_generated_backlogs import BACKLOGS
+from analysis.recovery.test_generated_divergence import DIVERGENCES
+from analysis.recovery.test_generated_failovers import failovers
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 from hypothesis.internal.conjecture import providers
-from recovery.cases import BRIEF, BRIEF_S, LASTING, cases
-from recovery.partial_cases import limited_cases, partial_cases, stale_cases
-from recovery.test_generated_backlogs import BACKLOGS
-from recovery.test_generated_divergence import DIVERGENCES
-from recovery.test_generated_failovers import failovers
 
 from compare_verdicts.runs import BugRun, ReferenceRun
 from compare_verdicts.store_runs import EXEMPT_STORES, ORDER_STORES
 from splitbrain import catalog
 from splitbrain.gate.task_lists import correct
-from splitbrain.hunt.supported_workloads import is_simulated
+from splitbrain.search.hunt.supported_workloads import is_simulated
 
 type Generator = Callable[[int], object]
 

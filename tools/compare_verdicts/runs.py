@@ -9,8 +9,8 @@ from compare_verdicts.judgement import Judgement, summarize
 from splitbrain import catalog
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.run import Plan
+from splitbrain.engine.store.result_file import result_to_value
 from splitbrain.runs.simulate import simulate
-from splitbrain.store.result_file import result_to_value
 
 
 def judge_run(definition: Any) -> Judgement:  # noqa: ANN401
@@ -63,7 +63,7 @@ class ReferenceRun:
 
 @dataclass(frozen=True)
 class StoreRun:
-    """A store and a workload from a module of tests/recovery, under one fault of n1."""
+    """A store and a workload from a module of tests/analysis/recovery, under one fault of n1."""
 
     module: str
     store: str
@@ -73,7 +73,7 @@ class StoreRun:
     seed: int = 0
 
     def plan(self) -> Plan:
-        file = import_module(f"recovery.{self.module}").__file__
+        file = import_module(f"analysis.recovery.{self.module}").__file__
         fault = Fault(id="fault", kind=self.fault, start=At(1.5), duration_s=1, target=["n1"])
         is_built_in = self.workload.islower()
         return Plan(

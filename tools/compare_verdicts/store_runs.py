@@ -1,4 +1,4 @@
-"""Runs of the stores in tests/recovery that have no strategy: correct ones, and lookalikes."""
+"""Runs of the stores in tests/analysis/recovery without a strategy: correct ones and lookalikes."""
 
 from compare_verdicts.runs import StoreRun
 

@@ -27,12 +27,12 @@ from splitbrain.core.exit_code import FAILED, INVALID, UNKNOWN, VALID
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.demos import run_demo
-from splitbrain.report.commands import short_path
-from splitbrain.report.subject import subject_of
-from splitbrain.report.terminal.screen import Screen, command_lines, print_lines
-from splitbrain.report.terminal.short_report import ShortReport
-from splitbrain.store.run_directory import find_run
-from splitbrain.verdicts.check import show_path
+from splitbrain.engine.report.commands import short_path
+from splitbrain.engine.report.subject import subject_of
+from splitbrain.engine.report.terminal.screen import Screen, command_lines, print_lines
+from splitbrain.engine.report.terminal.short_report import ShortReport
+from splitbrain.engine.store.run_directory import find_run
+from splitbrain.formats.checking.check import show_path
 
 SEED = 7
 BUGS = {

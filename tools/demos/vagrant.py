@@ -20,7 +20,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.demos import run_demo
-from splitbrain.report.terminal.live import LiveReport
+from splitbrain.engine.report.terminal.live import LiveReport
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.schedules import fault, schedule
 

@@ -11,14 +11,14 @@ from splitbrain.core.exit_code import FAILED, INVALID
 from splitbrain.core.facts import Facts
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Failure, Status, found_anomalies
-from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.hunt import Hunt
-from splitbrain.hunt.plans import choose_plan_for_seed, make_base_plans
-from splitbrain.hunt.runner import make_serial_runner
-from splitbrain.hunt.search import search
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.search.hunt.branches import Branches
+from splitbrain.search.hunt.hunt import Hunt
+from splitbrain.search.hunt.plans import choose_plan_for_seed, make_base_plans
+from splitbrain.search.hunt.runner import make_serial_runner
+from splitbrain.search.hunt.search import search
 from splitbrain.shrinking.stored_run import processor_s
 
 LONGEST_S = 256.0

@@ -22,19 +22,19 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.run import Plan
-from splitbrain.findings.grouping import Finding
+from splitbrain.engine.findings.grouping import Finding
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
-from splitbrain.hunt.branches import Branches
-from splitbrain.hunt.hunt import Chooser, Hunt
-from splitbrain.hunt.plans import choose_plan_for_seed, make_base_plans
-from splitbrain.hunt.runner import make_serial_runner
-from splitbrain.hunt.search import search
-from splitbrain.hunt.trial import TrialResult
 from splitbrain.parallel.calls import open_executor, run_calls
-from splitbrain.planner.planner import Planner
-from splitbrain.planner.weights import RULES, USUAL_WEIGHTS
 from splitbrain.runs.preparation.plan import PlanOptions
+from splitbrain.search.hunt.branches import Branches
+from splitbrain.search.hunt.hunt import Chooser, Hunt
+from splitbrain.search.hunt.plans import choose_plan_for_seed, make_base_plans
+from splitbrain.search.hunt.runner import make_serial_runner
+from splitbrain.search.hunt.search import search
+from splitbrain.search.hunt.trial import TrialResult
+from splitbrain.search.planner.planner import Planner
+from splitbrain.search.planner.weights import RULES, USUAL_WEIGHTS
 
 PLANNER, RANDOM, CORRECT = "planner", "random", "correct"
 

@@ -21,14 +21,14 @@ import msgspec
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.exit_code import INVALID, VALID
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.durations import clock_text
+from splitbrain.engine.store.result_file import result_from_value
+from splitbrain.engine.store.summary_file import HuntSummary
+from splitbrain.formats.checking.check import show_path
 from splitbrain.gate.arguments import Parser, count, names, run_command
 from splitbrain.gate.outcome import seed_of_run
 from splitbrain.gate.released_bugs import BUGS, DEBIAN, ReleasedBug
 from splitbrain.gate.summary import as_markdown
-from splitbrain.report.durations import clock_text
-from splitbrain.store.result_file import result_from_value
-from splitbrain.store.summary_file import HuntSummary
-from splitbrain.verdicts.check import show_path
 
 BEGIN, END = "<!-- `make recall` writes from here -->", "<!-- to here -->"
 _HEADINGS = ("", "bug", "release", "found after", "repaired release", "why it was missed")

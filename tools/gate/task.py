@@ -10,9 +10,9 @@ import msgspec
 
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
+from splitbrain.engine.report.commands import command_line
+from splitbrain.engine.store.run_directory import plan_to_value
 from splitbrain.gate.outcome import Outcome, hunt, run_once, run_until_conclusive, seed_of_run
-from splitbrain.report.commands import command_line
-from splitbrain.store.run_directory import plan_to_value
 
 ENOUGH = 5
 """After this many failures a task is considered broken, and its other seeds are skipped."""

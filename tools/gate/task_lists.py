@@ -15,7 +15,6 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from splitbrain import catalog
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.bug import PlantedBug
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
@@ -23,8 +22,9 @@ from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan
 from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.value import Value
+from splitbrain.engine.controller.faults.testbed import make_testbed
 from splitbrain.gate.task import Kind, Task
-from splitbrain.hunt.supported_workloads import is_simulated, supported_workloads
+from splitbrain.search.hunt.supported_workloads import is_simulated, supported_workloads
 
 SIM = "sim"
 LOAD = Plan(

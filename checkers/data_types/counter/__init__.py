@@ -21,6 +21,7 @@ from typing import ClassVar
 
 import numpy as np
 
+from splitbrain.analysis.recovery.record import FinalRecord
 from splitbrain.checkers.data_types.counter.reads import (
     NO_EARLIER_READ,
     Bounds,
@@ -55,7 +56,6 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, from_canonical
 from splitbrain.core.verdict import Verdict, unknown
-from splitbrain.service.record import FinalRecord
 from splitbrain.util.plurals import count_text
 
 VOLATILE_NOTE = (

@@ -36,7 +36,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value, canonical
 from splitbrain.core.verdict import Anomaly
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 _MAX_STATES = 150_000
 """How many search states may be visited to shrink one key. This takes some seconds."""

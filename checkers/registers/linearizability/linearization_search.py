@@ -18,7 +18,7 @@ from splitbrain.checkers.shared.observations import get_end_index
 from splitbrain.core.errors import CheckerError
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import located_error
+from splitbrain.user_code.tracebacks import located_error
 
 _CONFIGURATION_BYTES = 400
 """Approximate memory of a configuration."""

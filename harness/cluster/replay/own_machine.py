@@ -12,8 +12,8 @@ import msgspec
 
 from splitbrain.cluster.replay.image import Image, SavedState, cached_image
 from splitbrain.core.errors import UsageError
-from splitbrain.store.reading import JSON_LIMIT_BYTES, read_regular
-from splitbrain.store.run_directory import OWN_MACHINE, RunDirectory
+from splitbrain.engine.store.run_directory import OWN_MACHINE, RunDirectory
+from splitbrain.util.untrusted_files import JSON_LIMIT_BYTES, read_regular
 
 Name = Annotated[str, msgspec.Meta(pattern=r"^[a-z0-9-]+$")]
 

@@ -29,6 +29,7 @@ from splitbrain.core.columns import (
     build_integer_column,
     concatenate_columns,
 )
+from splitbrain.engine.store.arrow import flags, numbers, present_in
 from splitbrain.formats import cells
 from splitbrain.formats.event_table import compact_values, join_values
 from splitbrain.formats.field_names import NS_PER_UNIT, TIMES
@@ -40,7 +41,6 @@ from splitbrain.formats.readers.table_columns import (
     number_processes,
     require_regular,
 )
-from splitbrain.store.arrow import flags, numbers, present_in
 
 _SAMPLE = 200
 """A conversion is tried on this many cells first. Arrow processes a whole column even if its first

@@ -6,10 +6,10 @@ from pathlib import Path
 from splitbrain.core.columns import build_coded_column
 from splitbrain.core.facts import Facts
 from splitbrain.core.value import quoted_value
+from splitbrain.engine.store.parquet import read_parquet, unknown_columns, unknown_values
 from splitbrain.formats.field_names import ReaderState
 from splitbrain.formats.imported import INITIAL_VALUE_PHRASE, Assumption, Imported, Topic
 from splitbrain.formats.lines import raise_malformed
-from splitbrain.store.parquet import read_parquet, unknown_columns, unknown_values
 
 
 def parquet_history(path: Path, reader_state: ReaderState) -> Imported:

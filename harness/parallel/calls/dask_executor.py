@@ -26,7 +26,7 @@ from splitbrain.parallel.calls.job import (
     pack_error,
 )
 from splitbrain.parallel.calls.origin import Installed, difference, installed, origin_of
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 WORKERS_S = 60.0
 """Time limit for the first worker, and for another one once all are gone."""

@@ -10,7 +10,7 @@ from distributed import Client, Security
 
 from splitbrain.core.errors import UsageError
 from splitbrain.parallel.calls.job import ExecutorLostError
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 CONNECT_S = 30.0
 LEAVE_S = 10.0

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from splitbrain.core.errors import HarnessError
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 
 class WorkerDiedError(HarnessError):

@@ -18,7 +18,7 @@ from multiprocessing.process import BaseProcess
 from typing import Any, Literal
 
 from splitbrain.parallel.calls.job import Executor, Job, WorkerDiedError, execute_call, pack_error
-from splitbrain.plugins.heartbeat import HEARTBEAT
+from splitbrain.user_code.heartbeat import HEARTBEAT
 from splitbrain.util.process_tuning import hiding_working_directory
 from splitbrain.util.signals import end_despite_threads, end_with_parent, interrupts_blocked
 

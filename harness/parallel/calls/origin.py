@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from splitbrain.core.errors import HarnessError
-from splitbrain.plugins.portable_files import Files, files_of, plugin_files, write_files
+from splitbrain.user_code.portable_files import Files, files_of, plugin_files, write_files
 from splitbrain.util.sources import sources_hash
 from splitbrain.version import __version__
 

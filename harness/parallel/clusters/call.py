@@ -18,15 +18,15 @@ from splitbrain import catalog
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.run import Plan, Progress, RunResult
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_copy import RunCopy, keep_summary
 from splitbrain.parallel.clusters.process import LINE_BYTES, OWN
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import (
     cancelling_runs_when,
     interrupting_runs_when,
     stopping_runs_when,
 )
 from splitbrain.runs.hosts.kept_hosts import KeptHosts
-from splitbrain.store.run_copy import RunCopy, keep_summary
 from splitbrain.util.setup_work import SETUP_WORK
 
 _HOSTS = KeptHosts()

@@ -22,15 +22,15 @@ from uuid import uuid4
 
 from distributed import Client, Worker, secede
 
-from splitbrain.controller.background import in_background
 from splitbrain.core.errors import HarnessError
+from splitbrain.engine.controller.background import in_background
 from splitbrain.parallel.calls.dask_scheduler import LEAVE_S, Scheduler
 from splitbrain.parallel.calls.job import ExecutorLostError
 from splitbrain.parallel.calls.origin import difference, installed
 from splitbrain.parallel.clusters.machine import Machine, Report
 from splitbrain.parallel.clusters.process import StopRequest
 from splitbrain.parallel.clusters.received_files import receive
-from splitbrain.plugins.tracebacks import error_text
+from splitbrain.user_code.tracebacks import error_text
 
 POLL_S = 0.25
 LEASE_S = 60.0

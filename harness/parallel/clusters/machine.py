@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
-from splitbrain.controller.background import in_background
+from splitbrain.engine.controller.background import in_background
 from splitbrain.parallel.calls.job import Job
 from splitbrain.parallel.calls.local_executor import LEAVING_S, LocalExecutor
 from splitbrain.parallel.clusters.capacity import Capacity

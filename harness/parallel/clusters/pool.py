@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING, Any, Self
 from splitbrain import catalog
 from splitbrain.core.errors import HarnessError, InterruptedRunError
 from splitbrain.core.run import Monitor, Plan, RunResult
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.parallel.calls.executor import needing_dask
 from splitbrain.parallel.calls.job import ExecutorLostError, Job, WorkerDiedError, pack_call
 from splitbrain.parallel.calls.local_executor import TRIES
@@ -25,10 +27,8 @@ from splitbrain.parallel.clusters.call import Call, NoHostsError
 from splitbrain.parallel.clusters.machine import Machine, Report
 from splitbrain.parallel.clusters.process import StopRequest
 from splitbrain.parallel.clusters.sent_files import archive_of
-from splitbrain.report.null_monitor import NullMonitor
 from splitbrain.runs.deadline import is_cancelled, is_interrupted, time_is_up
 from splitbrain.runs.hosts.kept_hosts import release_hosts
-from splitbrain.store.run_directory import load_run
 from splitbrain.util.setup_work import SETUP_WORK
 from splitbrain.util.signals import collected_interrupts
 

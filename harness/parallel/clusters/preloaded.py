@@ -17,11 +17,11 @@ from splitbrain.util.process_tuning import tune_process
 
 MODULES = (
     "splitbrain.parallel.clusters.call",
-    "splitbrain.hunt.trial",
+    "splitbrain.search.hunt.trial",
     "splitbrain.cluster.embedded.cluster",
     "splitbrain.checkers.registers.linearizable",
-    "splitbrain.report.page.document",
-    "splitbrain.store.arrow",
+    "splitbrain.engine.report.page.document",
+    "splitbrain.engine.store.arrow",
     "pyarrow.parquet",
 )
 """Together these import most of what a run needs."""
@@ -34,13 +34,13 @@ MODULES_OF_TESTS = (
     "splitbrain.checkers.replicas.convergence",
     "splitbrain.cli.run_series",
     "splitbrain.cli.trust",
-    "splitbrain.controller.final.final_phase",
-    "splitbrain.report.exports.ci_files",
+    "splitbrain.engine.controller.final.final_phase",
+    "splitbrain.engine.report.exports.ci_files",
     "splitbrain.runs.preparation.plan",
     "splitbrain.system_under_test.databases.shared.admin",
     "splitbrain.system_under_test.databases.shared.database",
     "splitbrain.system_under_test.reference.raft.system",
-    "splitbrain.verdicts.missing_data",
+    "splitbrain.engine.verdicts.missing_data",
     "splitbrain.workloads.register",
 )
 """What the run of a test usually needs besides."""

@@ -15,7 +15,7 @@ from splitbrain import catalog
 from splitbrain.core.errors import UsageError
 from splitbrain.core.plugin import unwrapped
 from splitbrain.core.run import Plan
-from splitbrain.plugins.portable_files import plugin_files
+from splitbrain.user_code.portable_files import plugin_files
 
 FOLDER_BYTES = 200 * 2**20
 """If a plug-in's folder is larger than this, only its Python files and named programs are sent."""

@@ -29,11 +29,11 @@ from pathlib import Path
 
 from splitbrain.cluster.embedded.network_namespace import is_program_private
 from splitbrain.cluster.embedded.subnet import Subnet
-from splitbrain.controller.background import repeating
 from splitbrain.core import script
 from splitbrain.core.errors import UsageError
 from splitbrain.core.scenario import Inject
 from splitbrain.core.script import ClusterDescription, Remark, ScriptStep, UseAddress
+from splitbrain.engine.controller.background import repeating
 from splitbrain.pytest_plugin.steps import handover, socket_hooks
 from splitbrain.pytest_plugin.steps.relay import Relay
 from splitbrain.pytest_plugin.steps.sites import Site, reserving_subnet

@@ -16,8 +16,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from functools import partial
 from typing import Any
 
-from splitbrain.controller.background import in_background
 from splitbrain.core.errors import UsageError
+from splitbrain.engine.controller.background import in_background
 from splitbrain.pytest_plugin.steps.client import BackgroundClient, LiveClient
 from splitbrain.pytest_plugin.steps.conditions import require_function
 from splitbrain.pytest_plugin.steps.connection import CALLING_LINE, Connection, find_calling_line

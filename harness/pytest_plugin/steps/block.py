@@ -30,8 +30,6 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 
-from splitbrain.controller.background import in_background
-from splitbrain.controller.script.live_test import SCRIPT
 from splitbrain.core.anomalies import ANOMALIES
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
 from splitbrain.core.rules import AppliedRule, Rule
@@ -45,8 +43,8 @@ from splitbrain.core.script import (
 )
 from splitbrain.core.spec_changes import Configure
 from splitbrain.core.verdict import Status
-from splitbrain.plugins.references import passing, share_objects
-from splitbrain.plugins.tracebacks import brief_error_text
+from splitbrain.engine.controller.background import in_background
+from splitbrain.engine.controller.script.live_test import SCRIPT
 from splitbrain.pytest_plugin.guards import drop_deferred_guards, raise_deferred_guards
 from splitbrain.pytest_plugin.outcome import ENDS_OF_SESSION
 from splitbrain.pytest_plugin.recording import RaisedVerdict, Recording
@@ -56,12 +54,14 @@ from splitbrain.pytest_plugin.steps.connection import Connection, RunEndedError,
 from splitbrain.pytest_plugin.steps.sites import taking_site
 from splitbrain.pytest_plugin.steps.sweeping import SweepCalls
 from splitbrain.pytest_plugin.trials import discard_trial, is_trial
+from splitbrain.user_code.references import passing, share_objects
+from splitbrain.user_code.tracebacks import brief_error_text
 from splitbrain.util.interruptions import is_from_signal_handler
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin.results import Checked
     from splitbrain.pytest_plugin.unfinished import Unfinished
-    from splitbrain.sweep.witness import Witness
+    from splitbrain.search.sweep.witness import Witness
 
 __tracebackhide__ = True
 
@@ -335,7 +335,7 @@ class Block:
 
     def _add_notes(self, error: BaseException, result: Checked) -> None:
         """Add misspelt expectations and a report of the run to the test's exception."""
-        from splitbrain.report.terminal.brief import describe_last_steps  # noqa: PLC0415 - only if a test fails
+        from splitbrain.engine.report.terminal.brief import describe_last_steps  # noqa: PLC0415 - only if a test fails
 
         for name in self._expected:
             name_with_hint = _add_spelling_hint(name, result)

@@ -14,7 +14,6 @@ from typing import cast
 from splitbrain.core.errors import UsageError, WaitTimeoutError
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import TryCondition
-from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.steps.connection import Connection
 from splitbrain.pytest_plugin.steps.driver_errors import Errors, list_error_classes
 from splitbrain.pytest_plugin.steps.outcomes import (
@@ -23,6 +22,7 @@ from splitbrain.pytest_plugin.steps.outcomes import (
     LiveCompletion,
 )
 from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
+from splitbrain.user_code.tracebacks import brief_error_text
 
 __tracebackhide__ = True
 

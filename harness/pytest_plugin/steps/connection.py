@@ -22,8 +22,6 @@ from types import FrameType
 
 import msgspec
 
-from splitbrain.controller.script.channel import Channel
-from splitbrain.controller.script.live_test import SOCKET
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
 from splitbrain.core.operating import AwaitArmed
 from splitbrain.core.scenario import AwaitFault, Heal
@@ -39,12 +37,14 @@ from splitbrain.core.script import (
     StepStatus,
 )
 from splitbrain.core.spec_changes import Configure, collect_changes, describe_idle_configure
-from splitbrain.plugins.tracebacks import brief_error_text
+from splitbrain.engine.controller.script.channel import Channel
+from splitbrain.engine.controller.script.live_test import SOCKET
 from splitbrain.pytest_plugin.guards import defer_guards, raise_guard
 from splitbrain.pytest_plugin.own_output import SIMULATED_TIMES_S
 from splitbrain.pytest_plugin.steps.addresses import Addresses
 from splitbrain.pytest_plugin.steps.thread_count import ThreadCount
-from splitbrain.store.concealed import learn_inputs
+from splitbrain.user_code.tracebacks import brief_error_text
+from splitbrain.util.concealed import learn_inputs
 from splitbrain.util.masking import add_secrets
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
@@ -60,8 +60,15 @@ _ERRORS = {
     StepStatus.REFUSED: UsageError,
 }
 _PLUMBING = (
-    *("splitbrain.pytest_plugin.", "splitbrain.core.", "splitbrain.controller.", "_pytest."),
-    *("contextlib.", "threading.", "concurrent.", "asyncio.", "pluggy.", "splitbrain.sweep."),
+    *("splitbrain.pytest_plugin.", "splitbrain.core.", "splitbrain.engine.controller.", "_pytest."),
+    *(
+        "contextlib.",
+        "threading.",
+        "concurrent.",
+        "asyncio.",
+        "pluggy.",
+        "splitbrain.search.sweep.",
+    ),
     "multiprocessing.",
 )
 """The modules whose stack frames are skipped when looking for the test's own line."""

@@ -11,7 +11,7 @@ import socket
 from contextlib import suppress
 from pathlib import Path
 
-from splitbrain.controller.script.borrowing import borrow_socket
+from splitbrain.engine.controller.script.borrowing import borrow_socket
 from splitbrain.util.linux import add_epoll_watches, find_socket_uses
 
 _OPTION_NAMES = {

@@ -7,7 +7,6 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Invocation
 from splitbrain.core.script import BeginOperation, EndOperation
 from splitbrain.core.value import Value, require_value
-from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.steps.connection import (
     BY_DRIVER,
     UNJUDGED,
@@ -16,6 +15,7 @@ from splitbrain.pytest_plugin.steps.connection import (
 )
 from splitbrain.pytest_plugin.steps.driver_errors import Errors, list_error_classes
 from splitbrain.pytest_plugin.steps.handle import Handle
+from splitbrain.user_code.tracebacks import brief_error_text
 
 __tracebackhide__ = True
 

@@ -31,11 +31,11 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.controller.background import in_background
-from splitbrain.controller.script import relay_process
-from splitbrain.controller.script.borrowing import asking_run
-from splitbrain.controller.script.sockets import AskPorts, Ports, read_to_end
 from splitbrain.core.errors import UsageError
+from splitbrain.engine.controller.background import in_background
+from splitbrain.engine.controller.script import relay_process
+from splitbrain.engine.controller.script.borrowing import asking_run
+from splitbrain.engine.controller.script.sockets import AskPorts, Ports, read_to_end
 from splitbrain.pytest_plugin.steps.socket_hooks import LOCALHOST
 from splitbrain.util.import_path import copy_import_path
 from splitbrain.util.linux import list_tcp_sockets

@@ -14,10 +14,10 @@ from contextvars import ContextVar
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
-from splitbrain.plugins.tracebacks import brief_error_text
 from splitbrain.pytest_plugin.guards import defer_check
 from splitbrain.pytest_plugin.lost_errors import FollowedRaise, find_current_task
 from splitbrain.pytest_plugin.steps.connection import describe_call
+from splitbrain.user_code.tracebacks import brief_error_text
 
 if TYPE_CHECKING:
     from asyncio import Task

@@ -1,1 +1,1 @@
-"""Connects `splitbrain.sweep` to pytest: its options, the swept test, and the runs of that test."""
+"""Connects `search/sweep` to pytest: its options, the swept test, and the runs of that test."""

@@ -87,7 +87,7 @@ def configure(config: pytest.Config) -> None:
         return
 
     if (selector := config.getoption(OPTION)) is not None:
-        from splitbrain.sweep.selection import Selection  # noqa: PLC0415 - keeps pytest quick
+        from splitbrain.search.sweep.selection import Selection  # noqa: PLC0415 - keeps pytest quick
 
         try:
             Selection.parse([selector])

@@ -10,9 +10,9 @@ from typing import Self
 import pytest
 
 from splitbrain.core.verdict import Status
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.sweep_text import describe_counts, describe_finding, describe_sweep
-from splitbrain.store.sweep_file import Outcome, Sweep
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.sweep_text import describe_counts, describe_finding, describe_sweep
+from splitbrain.engine.store.sweep_file import Outcome, Sweep
 
 _SECONDS_BETWEEN_UPDATES = 0.5
 _SECONDS_BETWEEN_LINES = 30.0

@@ -18,8 +18,8 @@ from _pytest.runner import runtestprotocol
 
 from splitbrain.pytest_plugin.page_notes import list_own_frames
 from splitbrain.pytest_plugin.runner import WITNESS
-from splitbrain.sweep.server import serve
-from splitbrain.sweep.witness import Job, Testimony, Witness
+from splitbrain.search.sweep.server import serve
+from splitbrain.search.sweep.witness import Job, Testimony, Witness
 
 __tracebackhide__ = True
 

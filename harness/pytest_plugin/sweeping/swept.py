@@ -21,7 +21,10 @@ from splitbrain import catalog
 from splitbrain.cli.options import ACCEPTED_FILE
 from splitbrain.core.errors import HarnessError, UsageError
 from splitbrain.core.verdict import Status
-from splitbrain.findings.accepted import read_accepted
+from splitbrain.engine.findings.accepted import read_accepted
+from splitbrain.engine.report.glyphs import UNICODE
+from splitbrain.engine.report.sweep_text import describe_sweep, describe_totals, summarize_sweep
+from splitbrain.engine.store.sweep_file import SWEEPS, Sweep
 from splitbrain.pytest_plugin import cluster_option
 from splitbrain.pytest_plugin.runner import Runner
 from splitbrain.pytest_plugin.steps.sites import draw_shared_addresses
@@ -30,12 +33,9 @@ from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.pytest_plugin.sweeping import names
 from splitbrain.pytest_plugin.sweeping.progress import Progress
 from splitbrain.pytest_plugin.sweeping.served import name_in_file
-from splitbrain.report.glyphs import UNICODE
-from splitbrain.report.sweep_text import describe_sweep, describe_totals, summarize_sweep
-from splitbrain.store.sweep_file import SWEEPS, Sweep
-from splitbrain.sweep.processes import Isolation, Session
-from splitbrain.sweep.selection import Selection
-from splitbrain.sweep.sweeper import Sweeper, SweepRequest
+from splitbrain.search.sweep.processes import Isolation, Session
+from splitbrain.search.sweep.selection import Selection
+from splitbrain.search.sweep.sweeper import Sweeper, SweepRequest
 from splitbrain.util.private_folder import hand_over, make_private_folder
 from splitbrain.util.signals import collected_interrupts
 

@@ -40,9 +40,6 @@ from splitbrain.cluster.replay.image import (
 from splitbrain.cluster.replay.machine import Saved, qemu_version
 from splitbrain.cluster.replay.own_machine import OwnMachine, Step
 from splitbrain.cluster.replay.private_files import apparent_secrets
-from splitbrain.controller.clients.completion import one_line
-from splitbrain.controller.control import Control
-from splitbrain.controller.experiment import Experiment, RunOutcome
 from splitbrain.core.errors import HarnessError, InterruptedRunError, UsageError
 from splitbrain.core.evidence import MACHINE
 from splitbrain.core.fault import Schedule
@@ -51,14 +48,22 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Monitor, Plan
 from splitbrain.core.system import needed_packages
 from splitbrain.core.value import Value
-from splitbrain.nemeses.branch import Branch
-from splitbrain.nemeses.upgrade import Upgrade
-from splitbrain.plugins.calls import is_users
-from splitbrain.plugins.portable_files import plugin_files
+from splitbrain.engine.controller.clients.completion import one_line
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.experiment import Experiment, RunOutcome
+from splitbrain.engine.store.run_directory import (
+    RunDirectory,
+    load_run,
+    plan_from_value,
+    plan_to_value,
+)
+from splitbrain.nemeses.restarts.branch import Branch
+from splitbrain.nemeses.restarts.upgrade import Upgrade
 from splitbrain.runs.emulator.guest import Ended, GuestRequest, Settings
 from splitbrain.runs.emulator.machine_runner import MachineRunner
 from splitbrain.runs.preparation.plan import default_workload
-from splitbrain.store.run_directory import RunDirectory, load_run, plan_from_value, plan_to_value
+from splitbrain.user_code.calls import is_users
+from splitbrain.user_code.portable_files import plugin_files
 from splitbrain.util.sources import sources_hash
 
 # The defaults of the fields that matter only to the load. `make_set_up_plan` resets these fields,

@@ -32,15 +32,15 @@ import msgspec
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.cluster.replay import timekeeper
 from splitbrain.cluster.replay.message import read_halt, read_message
-from splitbrain.controller.control import Control
-from splitbrain.controller.experiment import Experiment, RunOutcome
-from splitbrain.controller.hosts import FreshHosts, Specs
-from splitbrain.controller.lifecycle import Lifecycle
 from splitbrain.core.run import Plan, Progress
-from splitbrain.plugins.portable_files import Files, write_files
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.controller.experiment import Experiment, RunOutcome
+from splitbrain.engine.controller.hosts import FreshHosts, Specs
+from splitbrain.engine.controller.lifecycle import Lifecycle
+from splitbrain.engine.store.run_directory import RunDirectory, resolved_of
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.run_faults import draw_faults_after_branch
-from splitbrain.store.run_directory import RunDirectory, resolved_of
+from splitbrain.user_code.portable_files import Files, write_files
 
 OUTPUT = Path("/dev/ttyS1")
 MESSAGE_FRAME = b"said"

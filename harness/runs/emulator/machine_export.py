@@ -19,10 +19,10 @@ import pyarrow as pa
 from splitbrain.cluster.replay.image import Image, image_named
 from splitbrain.cluster.replay.own_machine import OwnMachine
 from splitbrain.core.errors import StoreError, UsageError
-from splitbrain.store.reading import readable, require_no_links
-from splitbrain.store.run_directory import RunDirectory
-from splitbrain.store.seal import SEAL
-from splitbrain.store.unpacking import unpack
+from splitbrain.engine.store.run_directory import RunDirectory
+from splitbrain.engine.store.seal import SEAL
+from splitbrain.engine.store.unpacking import unpack
+from splitbrain.util.untrusted_files import readable, require_no_links
 
 _RUN = "run"
 _ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"

@@ -22,10 +22,10 @@ import msgspec
 
 from splitbrain.cluster.replay.image import Image, SavedState, boot_error
 from splitbrain.cluster.replay.machine import Machine, Saved
-from splitbrain.controller.control import Control
 from splitbrain.core.errors import InterruptedRunError
 from splitbrain.core.run import Monitor, Progress
-from splitbrain.plugins.portable_files import require_relative, write_files
+from splitbrain.engine.controller.control import Control
+from splitbrain.engine.store.run_directory import RunDirectory
 from splitbrain.runs.emulator.guest import (
     FILES_FRAME,
     MESSAGE_FRAME,
@@ -33,7 +33,7 @@ from splitbrain.runs.emulator.guest import (
     PROGRESS_FRAME,
     Ended,
 )
-from splitbrain.store.run_directory import RunDirectory
+from splitbrain.user_code.portable_files import require_relative, write_files
 
 CONSOLE = "machine.log"
 """The file in the run directory with what the emulated machine wrote to its console."""

@@ -14,6 +14,8 @@ from pathlib import Path
 
 import numpy as np
 
+from splitbrain.analysis.recovery.checklist import Checklist
+from splitbrain.analysis.recovery.model import Service
 from splitbrain.checkers.shared.findings import final_phase
 from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import HarnessError
@@ -26,8 +28,6 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.system import recovery_bound_s
 from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
-from splitbrain.service.checklist import Checklist
-from splitbrain.service.model import Service
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,8 +35,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import json, structs
 
-from splitbrain.controller.experiment import Experiment
-from splitbrain.controller.hosts import CleanEnd, RunHosts, Specs
+from splitbrain.analysis.recovery.absences import find_disturbed_nodes
 from splitbrain.core.cluster import Cluster, collect_daemon_specs
 from splitbrain.core.effects import TRANSIENT_EFFECTS
 from splitbrain.core.errors import HarnessError, InterruptedRunError, UsageError
@@ -50,9 +49,10 @@ from splitbrain.core.quorum import QUORUM, Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.value import Value, canonical
+from splitbrain.engine.controller.experiment import Experiment
+from splitbrain.engine.controller.hosts import CleanEnd, RunHosts, Specs
 from splitbrain.runs.preparation.prepare import Prepared
-from splitbrain.service.absences import find_disturbed_nodes
-from splitbrain.workloads.derived import KeyRenaming, NewKeys
+from splitbrain.workloads.shared.derived import KeyRenaming, NewKeys
 
 if TYPE_CHECKING:  # it loads SSH, which simulated runs do not need
     from splitbrain.cluster.ssh_cluster import SshCluster

@@ -15,10 +15,10 @@ from concurrent.futures import Future, wait
 from queue import SimpleQueue
 from typing import Any
 
-from splitbrain.controller.background import in_background
-from splitbrain.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
+from splitbrain.engine.controller.background import in_background
+from splitbrain.engine.controller.hosts import CleanEnd, FreshHosts, RunHosts, Specs
 from splitbrain.util.signals import collected_interrupts
 
 _WAIT_S = 0.1

@@ -13,11 +13,11 @@ from pathlib import Path
 from rich.filesize import decimal
 
 from splitbrain.cluster.parallel import on_nodes
-from splitbrain.controller.hosts import Specs
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.names import file_name
-from splitbrain.store.unpacking import unpack
+from splitbrain.engine.controller.hosts import Specs
+from splitbrain.engine.store.unpacking import unpack
 from splitbrain.util.private_folder import make_private_folder
 
 DATA = "data"

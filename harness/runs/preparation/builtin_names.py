@@ -9,8 +9,8 @@ from splitbrain.core.plugin import inherits_name
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Checker
-from splitbrain.plugins.calls import is_users
 from splitbrain.runs.preparation.run_checkers import takes_builtin_name
+from splitbrain.user_code.calls import is_users
 
 
 def warn_of_builtin_names(

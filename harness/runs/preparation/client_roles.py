@@ -11,8 +11,8 @@ from splitbrain.core.cluster import Cluster
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
 from splitbrain.core.system import System
-from splitbrain.plugins.near_misses import names_used_by
-from splitbrain.plugins.role_systems import own_system
+from splitbrain.user_code.near_misses import names_used_by
+from splitbrain.user_code.role_systems import own_system
 
 
 def assign_clients(system: System, cluster: Cluster) -> str | None:

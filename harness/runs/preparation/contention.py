@@ -14,7 +14,7 @@ from splitbrain.core.value import Value
 from splitbrain.core.workload import CONTENTION, CONTENTION_EXPECTED, CONTENTION_REQUIRED
 from splitbrain.generators.bursts import OPENING_WORKERS
 from splitbrain.runs.preparation.parameters import select_workload_parameters
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.workload import Workload
 
 
 def contention_facts(plan: Plan, workload: Workload, *, writers: int) -> Mapping[str, Value]:

@@ -13,7 +13,6 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from splitbrain.catalog.contracts import plugin_code
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.cluster import Cluster, collect_daemon_specs
 from splitbrain.core.errors import ContractError, FaultError, HarnessError, UsageError
 from splitbrain.core.fault import (
@@ -33,6 +32,7 @@ from splitbrain.core.randomness import Keyed
 from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import DaemonSpec, System
 from splitbrain.core.value import Value
+from splitbrain.engine.controller.faults.testbed import make_testbed
 
 
 def validate_faults(

@@ -20,9 +20,9 @@ from splitbrain.core.system import (
     ReleaseSource,
     System,
 )
-from splitbrain.plugins.role_systems import parts_of
 from splitbrain.releases.cache import fetch_release, has_release, release_path
 from splitbrain.runs.preparation.python_files import find_environment_mounts, find_python_mounts
+from splitbrain.user_code.role_systems import parts_of
 
 logger = logging.getLogger(__name__)
 progress = logging.getLogger("splitbrain.progress")

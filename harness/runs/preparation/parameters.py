@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from splitbrain import catalog
 from splitbrain.core.run import Plan
 from splitbrain.core.value import Value
-from splitbrain.workloads.derived import WorkloadWrapper
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.derived import WorkloadWrapper
+from splitbrain.workloads.shared.workload import Workload
 
 
 def select_checker_parameters(plan: Plan) -> dict[str, Mapping[str, Value]]:

@@ -24,12 +24,12 @@ from splitbrain.core.run import FOR_FAILOVER, Plan
 from splitbrain.core.schedule_validation import require_startable
 from splitbrain.core.value import Value
 from splitbrain.core.workload import MOST_CONTENDERS
+from splitbrain.engine.store.run_directory import is_stored_schedule, read_resolved, read_schedule
 from splitbrain.nemeses.schedules.even_schedule import MAX_KINDS_WITHOUT_TURNS
 from splitbrain.nemeses.schedules.failover_schedule import compute_min_time_limit_s, draws_timetable
-from splitbrain.plugins.calls import with_timeout
 from splitbrain.runs.preparation.run_faults import get_failover_s
 from splitbrain.runs.preparation.upgrade_path import without_random_upgrades
-from splitbrain.store.run_directory import is_stored_schedule, read_resolved, read_schedule
+from splitbrain.user_code.calls import with_timeout
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

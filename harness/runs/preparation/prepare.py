@@ -21,9 +21,8 @@ from functools import partial
 from msgspec import json, structs
 
 from splitbrain import catalog
+from splitbrain.analysis.coverage.goals import Goal, goals_of
 from splitbrain.catalog.contracts import plugin_code, require_daemons
-from splitbrain.controller.experiment import Experiment, MissingData
-from splitbrain.controller.faults.testbed import require_allowed
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.evidence import (
@@ -47,13 +46,13 @@ from splitbrain.core.run import ALL_DRAWINGS, LIMITS, Plan
 from splitbrain.core.simulated import require_hosted
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
+from splitbrain.core.value_sizes import sizes
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import KEPT_KEYS, Load
-from splitbrain.coverage.goals import Goal, goals_of
-from splitbrain.plugins.adapter import warnings_of
-from splitbrain.plugins.calls import is_users, with_timeout
-from splitbrain.plugins.references import why_only_here
-from splitbrain.plugins.role_systems import leading_roles, parts_of
+from splitbrain.engine.controller.experiment import Experiment, MissingData
+from splitbrain.engine.controller.faults.testbed import require_allowed
+from splitbrain.engine.store.run_directory import learn_plan
+from splitbrain.engine.verdicts.checked_level import with_level
 from splitbrain.runs import client_process
 from splitbrain.runs.preparation.builtin_names import warn_of_builtin_names
 from splitbrain.runs.preparation.client_roles import assign_clients
@@ -87,12 +86,13 @@ from splitbrain.runs.preparation.vocabulary import (
     require_final_read,
     select_supported_operations,
 )
-from splitbrain.store.run_directory import learn_plan
-from splitbrain.values import sizes
-from splitbrain.verdicts.checked_level import with_level
-from splitbrain.workloads.derived import KeyRenaming, NewKeys, Replayed
-from splitbrain.workloads.readers import WithReaders, choose_worker_timeouts, reader_count
-from splitbrain.workloads.workload import Workload
+from splitbrain.user_code.adapter import warnings_of
+from splitbrain.user_code.calls import is_users, with_timeout
+from splitbrain.user_code.references import why_only_here
+from splitbrain.user_code.role_systems import leading_roles, parts_of
+from splitbrain.workloads.shared.derived import KeyRenaming, NewKeys, Replayed
+from splitbrain.workloads.shared.readers import WithReaders, choose_worker_timeouts, reader_count
+from splitbrain.workloads.shared.workload import Workload
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -437,7 +437,7 @@ def _make_quorum(plan: Plan, system: System, cluster: Cluster, vocabulary: Vocab
 
 
 def _find_missing_data(checkers: Sequence[Checker], evidence: Evidence) -> MissingData | None:
-    from splitbrain.verdicts.missing_data import missing_data  # noqa: PLC0415 - slow
+    from splitbrain.engine.verdicts.missing_data import missing_data  # noqa: PLC0415 - slow
 
     return missing_data(checkers, evidence)
 

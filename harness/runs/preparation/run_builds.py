@@ -16,7 +16,6 @@ from pathlib import Path
 from msgspec import structs
 
 from splitbrain import catalog
-from splitbrain.controller.faults.upgrade import have_same_commands
 from splitbrain.core.builds import Build
 from splitbrain.core.errors import ERRORS_AND_EXITS, UsageError
 from splitbrain.core.host import Topology
@@ -24,13 +23,14 @@ from splitbrain.core.roles import require_role
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.value import Value
-from splitbrain.plugins.role_systems import WithRoleSystems, own_system, parts_of
+from splitbrain.engine.controller.faults.upgrade import have_same_commands
 from splitbrain.releases.cache import release_path
 from splitbrain.runs.preparation.local_files import (
     require_release_source,
     use_home,
     with_fetched_release,
 )
+from splitbrain.user_code.role_systems import WithRoleSystems, own_system, parts_of
 
 
 class RunBuilds:

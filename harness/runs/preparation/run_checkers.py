@@ -27,9 +27,9 @@ from splitbrain.core.system import System, compares_replicas
 from splitbrain.core.value import Value, require_value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Load
-from splitbrain.plugins.calls import is_users
 from splitbrain.runs.preparation.parameters import select_checker_parameters
-from splitbrain.workloads.workload import Workload
+from splitbrain.user_code.calls import is_users
+from splitbrain.workloads.shared.workload import Workload
 
 EVERY_RUN_CHECKERS = ("stats", "faults", "recovery", "logs")
 """The checkers that judge every run, whatever its workload and system."""

@@ -25,9 +25,8 @@ from typing import Any, cast
 from msgspec import structs
 
 from splitbrain import catalog
+from splitbrain.analysis.coverage.goals import goals_of
 from splitbrain.catalog.contracts import plugin_code
-from splitbrain.controller.faults.episode_player import Overtime
-from splitbrain.controller.faults.testbed import find_unusable_kinds, make_testbed
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.effects import STOPPING_EFFECTS, Effect, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
@@ -40,17 +39,18 @@ from splitbrain.core.simulated import SimulatedCluster, require_simulated
 from splitbrain.core.system import System, recovery_bound_s
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
-from splitbrain.coverage.goals import goals_of
-from splitbrain.nemeses.branch import Branch
-from splitbrain.nemeses.node_fault import NodeFault, why_cannot_hit_clients
+from splitbrain.engine.controller.faults.episode_player import Overtime
+from splitbrain.engine.controller.faults.testbed import find_unusable_kinds, make_testbed
+from splitbrain.nemeses.restarts.branch import Branch
 from splitbrain.nemeses.schedules.drawing import draw
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
-from splitbrain.plugins.calls import is_users
+from splitbrain.nemeses.shared.node_fault import NodeFault, why_cannot_hit_clients
 from splitbrain.runs.preparation.fault_validation import (
     naming_fault_in_errors,
     validate_faults,
     validate_resolved_faults,
 )
+from splitbrain.user_code.calls import is_users
 
 ENOUGH_FAULTS = 3
 """A run of a hunt counts if this many faults took hold, even if it missed most others."""

@@ -10,10 +10,6 @@ from collections.abc import Mapping, Sequence
 from msgspec import structs
 
 from splitbrain import catalog
-from splitbrain.controller.faults.testbed import find_unusable_kinds
-from splitbrain.controller.script.live_test import get_live_test
-from splitbrain.controller.script.setting import ScriptSetting
-from splitbrain.controller.script.stored_script import StoredScript
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import Testbed
@@ -23,12 +19,16 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
 from splitbrain.core.verdict import Checker
-from splitbrain.nemeses.upgrade import Upgrade
+from splitbrain.engine.controller.faults.testbed import find_unusable_kinds
+from splitbrain.engine.controller.script.live_test import get_live_test
+from splitbrain.engine.controller.script.setting import ScriptSetting
+from splitbrain.engine.controller.script.stored_script import StoredScript
+from splitbrain.engine.verdicts.parts import PartJudge
+from splitbrain.nemeses.restarts.upgrade import Upgrade
 from splitbrain.runs.preparation.fault_validation import validate_fault
 from splitbrain.runs.preparation.upgrade_releases import pass_builds_to_nemesis
-from splitbrain.verdicts.parts import PartJudge
-from splitbrain.workloads.derived import NewKeys
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.derived import NewKeys
+from splitbrain.workloads.shared.workload import Workload
 
 
 def prepare_script(

@@ -31,7 +31,6 @@ from dataclasses import replace
 from functools import partial
 
 from splitbrain import catalog
-from splitbrain.controller.experiment import Experiment
 from splitbrain.core.errors import UsageError
 from splitbrain.core.fault import BRANCH, Schedule
 from splitbrain.core.plugin import implemented
@@ -51,15 +50,16 @@ from splitbrain.core.scenario import (
     Step,
 )
 from splitbrain.core.system import System, recovery_bound_s
-from splitbrain.nemeses.deployment import Deployment
-from splitbrain.nemeses.process import Stop
+from splitbrain.engine.controller.experiment import Experiment
+from splitbrain.nemeses.restarts.deployment import Deployment
+from splitbrain.nemeses.restarts.process import Stop
+from splitbrain.nemeses.restarts.upgrade import Upgrade
 from splitbrain.nemeses.schedules.failover_schedule import FailoverEpisodes
-from splitbrain.nemeses.upgrade import Upgrade
-from splitbrain.plugins.role_systems import own_system
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.run_builds import RunBuilds, find_system_for_build
 from splitbrain.runs.preparation.run_faults import make_draw_context
 from splitbrain.runs.preparation.upgrade_releases import fetch_upgrades
+from splitbrain.user_code.role_systems import own_system
 
 STAGE_WRITES = 10
 """Each mix of versions gets this many writes while its fault lasts."""

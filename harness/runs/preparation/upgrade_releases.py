@@ -23,7 +23,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from splitbrain.cluster.embedded.network_namespace import machine_network
-from splitbrain.controller.faults.upgrade import have_same_commands
 from splitbrain.core.builds import Build
 from splitbrain.core.cluster import Cluster, can_mount, collect_daemon_specs
 from splitbrain.core.errors import ERRORS_AND_EXITS, SetupError, UsageError
@@ -34,8 +33,9 @@ from splitbrain.core.roles import require_role, split_aim
 from splitbrain.core.run import Plan
 from splitbrain.core.system import ReleaseSource, System
 from splitbrain.core.value import Value
-from splitbrain.nemeses.deployment import Deployment, describe_unsupported
-from splitbrain.nemeses.upgrade import Upgrade
+from splitbrain.engine.controller.faults.upgrade import have_same_commands
+from splitbrain.nemeses.restarts.deployment import Deployment, describe_unsupported
+from splitbrain.nemeses.restarts.upgrade import Upgrade
 from splitbrain.releases.cache import fetched_versions
 from splitbrain.runs.preparation.fault_validation import naming_fault_in_errors
 from splitbrain.runs.preparation.local_files import (

@@ -9,9 +9,9 @@ system's storage. An *attached* system is one that was running before the run.
 from splitbrain.core.plugin import implemented
 from splitbrain.core.run import Plan
 from splitbrain.core.system import System
+from splitbrain.core.value_sizes.sizes import MIB, ValueSettings
 from splitbrain.core.workload import merge_facts
-from splitbrain.values.sizes import MIB, ValueSettings
-from splitbrain.workloads.workload import Workload
+from splitbrain.workloads.shared.workload import Workload
 
 BUDGET_BYTES = 32 * MIB
 """The most bytes of large values in a run that does not fill the store."""

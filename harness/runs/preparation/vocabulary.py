@@ -20,9 +20,9 @@ from splitbrain.core.run import Plan
 from splitbrain.core.simulated import SimulatedCluster
 from splitbrain.core.system import System
 from splitbrain.core.workload import Load
-from splitbrain.plugins.calls import is_users
-from splitbrain.plugins.simulated_clients import client_cores
-from splitbrain.workloads.workload import Workload
+from splitbrain.user_code.calls import is_users
+from splitbrain.user_code.simulated_clients import client_cores
+from splitbrain.workloads.shared.workload import Workload
 
 logger = logging.getLogger(__name__)
 

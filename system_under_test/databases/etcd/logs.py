@@ -13,7 +13,6 @@ from typing import Any, cast
 
 from splitbrain.core.client import Fail, Ok, Reply
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import client_error_text
 from splitbrain.system_under_test.databases.etcd.client import (
     FAILURES,
     RANGE,
@@ -28,6 +27,7 @@ from splitbrain.system_under_test.databases.etcd.client import (
     error_of,
     revision,
 )
+from splitbrain.user_code.tracebacks import client_error_text
 
 WATCH = "/v3/watch"
 MOST_WATCHES = 8

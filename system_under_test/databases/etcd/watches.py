@@ -24,7 +24,6 @@ from typing import Any, cast
 
 from splitbrain.core.client import Fail, Ok, Reply
 from splitbrain.core.value import Value
-from splitbrain.plugins.tracebacks import client_error_text
 from splitbrain.system_under_test.databases.etcd.client import (
     FAILURES,
     TXN,
@@ -35,6 +34,7 @@ from splitbrain.system_under_test.databases.etcd.client import (
     revision,
 )
 from splitbrain.system_under_test.databases.etcd.logs import WATCH
+from splitbrain.user_code.tracebacks import client_error_text
 
 COMPACT = "/v3/kv/compaction"
 _WAIT_S = 0.002

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.controller.control import Control
+from splitbrain.engine.controller.control import Control
 from splitbrain.runs.emulator import guest
 from splitbrain.runs.emulator.emulated import EmulatedLifecycle
 

@@ -13,8 +13,8 @@ from splitbrain.cli.main import run_command
 from splitbrain.cluster.replay.image import KEPT, KEPT_FOR_RUNS, Image, image_named, saved_state
 from splitbrain.cluster.replay.own_machine import OwnMachine, Step, protect_machine
 from splitbrain.core.errors import UsageError
+from splitbrain.engine.store.run_directory import RunDirectory
 from splitbrain.runs.emulator.machine_export import export_machine, import_machine
-from splitbrain.store.run_directory import RunDirectory
 
 MEMORY = b"kernel" + bytes((2 << 20) - 6)
 

@@ -8,7 +8,7 @@ import pytest
 from splitbrain import catalog
 from splitbrain.catalog.plugins import load_reference
 from splitbrain.cluster.replay.guest_files import files_of_plugin
-from splitbrain.plugins.portable_files import plugin_files
+from splitbrain.user_code.portable_files import plugin_files
 
 _SYSTEM = """
 from pathlib import Path

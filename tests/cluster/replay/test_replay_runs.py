@@ -13,7 +13,7 @@ from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.journal import FaultState
 from splitbrain.core.operation import Operation
 from splitbrain.core.run import RunResult
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 

@@ -18,11 +18,11 @@ from splitbrain.core.plugin import implements
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.simulated import Simulated, SimulatedCluster
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.formats.checking.check import CheckOptions, check_path
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.simulate import simulate
-from splitbrain.verdicts.check import CheckOptions, check_path
 
 KINDS = ("partition", "packets", "kill", "pause", "clock", "restart", "reboot", "power", "disk")
 PLAN = Plan(
@@ -131,7 +131,7 @@ def test_stored_run_equals_the_run_in_memory(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 def test_stored_schedule_replays_with_pinned_targets(tmp_path: Path) -> None:
-    from splitbrain.store.run_directory import read_resolved
+    from splitbrain.engine.store.run_directory import read_resolved
 
     plan = replace(STALE, seed=3)
     stored = execute(plan, store=tmp_path, monitor=NullMonitor())

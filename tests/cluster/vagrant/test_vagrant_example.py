@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.store.run_directory import load_run
+from splitbrain.engine.store.run_directory import load_run
 
 pytestmark = [pytest.mark.vagrant, pytest.mark.timeout(3600)]
 

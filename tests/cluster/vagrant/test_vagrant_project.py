@@ -19,12 +19,12 @@ from splitbrain.cluster.vagrant import private_network
 from splitbrain.cluster.vagrant.box import packaged_file
 from splitbrain.cluster.vagrant.private_network import choose_peer_addresses, parse_addresses
 from splitbrain.cluster.vagrant.project import open_project, select_machines
-from splitbrain.controller.faults.episode_player import without_time_limit
 from splitbrain.core.errors import HarnessError, SetupError, UsageError
-from splitbrain.hunt.plans import make_base_plans
-from splitbrain.hunt.seeded_plan import vary_plan_by_seed
+from splitbrain.engine.controller.faults.episode_player import without_time_limit
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
+from splitbrain.search.hunt.plans import make_base_plans
+from splitbrain.search.hunt.seeded_plan import vary_plan_by_seed
 
 STATES = {"db1": "running", "db2": "poweroff", "web": "not_created"}
 # It answers with the file that is named like the command, in the folder where it runs.

@@ -14,8 +14,8 @@ from dask_programs import dask_programs
 
 from splitbrain.cluster.embedded.state import parent
 from splitbrain.core.verdict import Status
-from splitbrain.verdicts.check import check_path
-from splitbrain.verdicts.options import CheckOptions
+from splitbrain.engine.verdicts.options import CheckOptions
+from splitbrain.formats.checking.check import check_path
 
 pytestmark = [pytest.mark.embedded, pytest.mark.thorough]
 

@@ -12,10 +12,10 @@ from distributed import Client
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.run import Plan
+from splitbrain.engine.store.run_copy import RunCopy
 from splitbrain.parallel.calls.dask_scheduler import Scheduler
 from splitbrain.parallel.clusters.dask_machines import DaskMachines
 from splitbrain.parallel.clusters.sent_files import archive_of
-from splitbrain.store.run_copy import RunCopy
 
 
 def wait_for(condition):

@@ -9,7 +9,6 @@ from one_node import require_packages
 from timed_runs import fault
 
 from splitbrain import catalog
-from splitbrain.controller.hosts import CleanEnd
 from splitbrain.core.evidence import OLD_DATA, Evidence
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
@@ -17,13 +16,14 @@ from splitbrain.core.observed import OBSERVED_FACT
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
-from splitbrain.hunt.trial import make_trial_call
+from splitbrain.engine.controller.hosts import CleanEnd
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.parallel.clusters.call import _HOSTS
 from splitbrain.parallel.clusters.process import OWN
 from splitbrain.runs.hosts.kept_hosts import KeptHosts
 from splitbrain.runs.preparation.prepare import prepare
-from splitbrain.store.run_directory import load_run
-from splitbrain.workloads.derived import NewKeys
+from splitbrain.search.hunt.trial import make_trial_call
+from splitbrain.workloads.shared.derived import NewKeys
 
 PLAN = Plan(
     system="redis",

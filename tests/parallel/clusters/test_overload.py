@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.analysis.controller_pause import NS, overload_note, pause_note
-from splitbrain.controller.evidence.stall_detector import detecting_overload
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.journal import Phase
 from splitbrain.core.rules import Rule
 from splitbrain.core.verdict import Anomaly, invalid
+from splitbrain.engine.controller.evidence.stall_detector import detecting_overload
+from splitbrain.engine.verdicts.judge import judge_all
 from splitbrain.util.machine_load import Sample
-from splitbrain.verdicts.judge import judge_all
 
 EXITED = Rule.DOWN_DAEMON.record("it has exited", node="n1", daemon="own").to_note(20 * NS)
 

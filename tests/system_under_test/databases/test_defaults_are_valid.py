@@ -24,13 +24,13 @@ from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import found_anomalies
 from splitbrain.core.workload import Load
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.verdicts.checked_level import with_level
 from splitbrain.runs.execute import execute
 from splitbrain.runs.hosts.kept_hosts import has_keys
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.runs.preparation.vocabulary import select_supported_operations
-from splitbrain.verdicts.checked_level import with_level
 
 VARIANTS = {"quorum-register", "causal-chains", "long-fork", "monotonic"}
 """These use the same clients as other workloads, so only systems that start at once run them."""

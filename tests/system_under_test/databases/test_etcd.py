@@ -12,7 +12,7 @@ import pytest
 from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.databases.etcd.client import Gateway
 

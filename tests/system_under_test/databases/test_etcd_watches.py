@@ -5,7 +5,7 @@ from one_node import require_packages
 
 from splitbrain import catalog
 from splitbrain.core.verdict import found_anomalies
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 

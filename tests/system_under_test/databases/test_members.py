@@ -6,12 +6,12 @@ import pytest
 from one_node import require_packages
 
 from splitbrain import catalog
-from splitbrain.controller.faults.testbed import make_testbed
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.host import Topology
 from splitbrain.core.run import Plan
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.controller.faults.testbed import make_testbed
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.databases.mongodb import members as mongodb
 from splitbrain.system_under_test.databases.nats import members as nats

@@ -8,10 +8,10 @@ from one_node import require_packages
 from splitbrain import catalog
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.scenario import AwaitFault, AwaitQuorum, Inject, Scenario, Sleep
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
+from splitbrain.engine.store.run_directory import load_run
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
-from splitbrain.store.run_directory import load_run
 
 pytestmark = [pytest.mark.slow, pytest.mark.embedded]
 

@@ -15,7 +15,7 @@ from splitbrain.core.fault import After, At, Fault, Schedule
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Status, found_anomalies
-from splitbrain.report.null_monitor import NullMonitor
+from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 

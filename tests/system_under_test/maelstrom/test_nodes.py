@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from starlette.testclient import TestClient
 
-from splitbrain.web.server import StoreServer
+from splitbrain.cli.web.server import StoreServer
 
 pytestmark = pytest.mark.embedded
 

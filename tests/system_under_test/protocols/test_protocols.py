@@ -11,8 +11,8 @@ from splitbrain import Guarantee, Meaning, MySqlProtocol, PostgresProtocol, Redi
 from splitbrain.catalog.system_adapter import SystemAdapter
 from splitbrain.core.errors import UsageError
 from splitbrain.core.host import Topology
-from splitbrain.plugins.adapter import warnings_of
 from splitbrain.system_under_test.client.address import settings_at
+from splitbrain.user_code.adapter import warnings_of
 
 THREE = Topology(addresses={"n1": "127.0.0.1", "n2": "127.0.0.2", "n3": "127.0.0.3"})
 

@@ -1,0 +1,267 @@
+"""Surveys a recorded run: its points, and the distinct images that crashes there would leave.
+
+A test makes thousands of calls, of which most are alike. A *point* is the first call of each sort
+on files of one pattern, at one node and in one *stage*: a line of the test, between two of its
+faults. A write that can be torn is a sort of its own. The first later call after an early reply is
+a further point. It takes no number, since it may be missing from the next recording.
+
+Many crashes leave the same files. Those are tried once, with the history of the last moment at
+which that sort of crash would still leave them, since by then the most was acknowledged.
+"""
+
+import re
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+from msgspec import structs
+
+from splitbrain.core.crash_states import RECORDING_FILE, FileRecording, Layout
+from splitbrain.core.effects import Effect
+from splitbrain.core.evidence import Evidence, from_journal
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.journal import Complete, Record
+from splitbrain.core.meanings import Meanings
+from splitbrain.core.run import Plan
+from splitbrain.core.script import read_history_resets
+from splitbrain.engine.store.run_directory import RunDirectory, load_run
+from splitbrain.engine.store.sweep_file import Point
+from splitbrain.search.sweep.crash_images import Crash, CrashImages, Image
+from splitbrain.search.sweep.crash_moments import Moment, list_moments
+from splitbrain.search.sweep.early_replies import EarlyReplies
+from splitbrain.util.plurals import count_text
+
+KIND = "files"
+END = "end"
+"""The name of the point after the last operation."""
+POWER_CUTS = (Crash.DATA_LOST, Crash.NAMES_LOST)
+Lines = Sequence[tuple[int, str]]
+"""From which time on the test was at which line, in ascending order."""
+
+_BEYOND_IMAGES = (
+    *(Effect.REBOOTS, Effect.LOSES_ALL_DATA, Effect.DAMAGES_FILES, Effect.DENIES_WRITES),
+    *(Effect.UPGRADES, Effect.CHANGES_CLOCKS, Effect.UNKNOWN),
+)
+"""After these, the system has other programs or other excuses than it would have on an image."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CrashAtPoint:
+    """One sort of crash at one point."""
+
+    crash: Crash
+    point: Point
+    moment: Moment
+    last_moment: Moment
+    """The last at which such a crash leaves the same files. The history is cut there."""
+    images: tuple[Image, ...]
+    """One for each record."""
+    layout: Layout
+    follows_early_reply: bool = False
+    """Whether a write was acknowledged by then that no sync can have covered."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.crash}@{self.point.name}"
+
+
+@dataclass(kw_only=True)
+class FileSurvey:
+    """What a sweep needs to know about a recorded run."""
+
+    plan: Plan
+    recording: FileRecording
+    journal: Sequence[Record]
+    evidence: Evidence
+    points: list[Point] = field(default_factory=list)
+    moments: dict[str, Moment] = field(default_factory=dict)
+    """By the name of the point."""
+    crashes: list[CrashAtPoint] = field(default_factory=list)
+    """Those with distinct images: first the kills, and then each further sort of crash."""
+    all_crashes: dict[str, CrashAtPoint] = field(default_factory=dict)
+    """By name, also those that leave the same as another."""
+    not_swept: list[str] = field(default_factory=list)
+
+    def follows_early_reply(self, moment: Moment) -> bool:
+        """Return whether a system that promises durability has replied before its sync."""
+        return self.recording.survives_power_cut and self._early_replies.is_unsynced_at(
+            moment.at_ns
+        )
+
+    @cached_property
+    def _early_replies(self) -> EarlyReplies:
+        return EarlyReplies(self.recording.records, self.journal, Meanings.of(self.evidence.facts))
+
+    @property
+    def history_begins_ns(self) -> int:
+        """Crashes before this time can only be checked for their start."""
+        main_ns = self.evidence.phase_start_ns("main") if self.recording.has_setup else None
+        return max([main_ns or 0, *read_history_resets(self.evidence.facts)])
+
+
+def survey_files(
+    run: Path, lines: Lines = (), span_ns: tuple[int, int] | None = None
+) -> FileSurvey:
+    """Survey a stored run whose plan had `records_files`. span_ns: the only time to crash in."""
+    stored = load_run(run)
+    assert stored.plan is not None
+    journal = RunDirectory(run).read_journal().records
+    recording = FileRecording(problem="the run has ended early")
+    if (run / RECORDING_FILE).exists():
+        recording = msgspec.msgpack.decode((run / RECORDING_FILE).read_bytes(), type=FileRecording)
+    evidence = replace(from_journal(journal), facts=stored.evidence.facts)
+    survey = FileSurvey(plan=stored.plan, recording=recording, journal=journal, evidence=evidence)
+    if recording.problem is not None:
+        survey.not_swept.append(f"file operations: {recording.problem}")
+        return survey
+
+    moments = [*_select_moments(survey, span_ns)]
+    if any(moment.operation for moment in moments):
+        models = [CrashImages(record) for record in recording.records]
+        _find_points(survey, moments, models, lines)
+        _find_crashes(survey, moments, models)
+    survey.not_swept += _list_omissions(survey)
+    return survey
+
+
+def _select_moments(survey: FileSurvey, span_ns: tuple[int, int] | None) -> Iterator[Moment]:
+    begin_ns, end_ns = span_ns or (0, None)
+    for life in fault_lives(survey.evidence.faults):
+        if life.hit(*_BEYOND_IMAGES) and life.begun_ns and life.begun_ns < (end_ns or 1 << 63):
+            end_ns = life.begun_ns
+            survey.not_swept.append(f"file operations after the fault {life.id}")
+    has_left_out = False
+    records = survey.recording.records
+    moments = [*list_moments(records)]
+    point_count = sum(it.point is not None for record in records for it in record.operations)
+    if len(moments) <= point_count and not any(record.first_gap for record in records):
+        calls = count_text(point_count + 1 - len(moments), "file operation")
+        survey.not_swept.append(f"{calls} at which the files of another node are not known")
+    for moment in moments:
+        if begin_ns <= moment.at_ns <= (end_ns or moment.at_ns):
+            if _get_layout(survey, moment).is_restorable:
+                yield moment
+            else:
+                has_left_out = True
+    if has_left_out:
+        survey.not_swept.append(
+            "file operations while the test keeps needed nodes stopped, or after a large put()"
+        )
+
+
+def _get_layout(survey: FileSurvey, moment: Moment) -> Layout:
+    layouts = survey.recording.layouts
+    layout = layouts[max(0, bisect_right(layouts, moment.at_ns, key=lambda it: it.at_ns) - 1)]
+    is_set_up = layout.is_set_up and moment.at_ns > (survey.evidence.phase_start_ns("setup") or 0)
+    return structs.replace(layout, at_ns=0, is_set_up=is_set_up)
+
+
+def _find_points(
+    survey: FileSurvey, moments: Sequence[Moment], models: Sequence[CrashImages], lines: Lines
+) -> None:
+    lives = fault_lives(survey.evidence.faults)
+    changes_ns = sorted(filter(None, (ns for it in lives for ns in (it.begun_ns, it.healed_ns))))
+    changes_ns = sorted([*changes_ns, survey.evidence.phase_start_ns("main") or 0])
+    alike: dict[tuple[str, *tuple[Hashable, ...]], list[Moment]] = {}
+    for moment in moments:
+        position = bisect_right(lines, moment.at_ns, key=lambda it: it[0])
+        line = lines[position - 1][1] if position else ""
+        stage = bisect_left(changes_ns, moment.at_ns)
+        can_tear = _make_images(survey, models, moment, Crash.TORN_WRITE) is not None
+        call = moment.point and (moment.point.daemon, moment.point.call, moment.point.files)
+        alike.setdefault((line, moment.node, call, can_tear, stage), []).append(moment)
+
+    numbers: Counter[str] = Counter()
+    for (line, *_), group in alike.items():
+        first = group[0]
+        name, text = END, "the end of the test"
+        if (call := first.point) is not None:
+            text = f"{call.call} {call.files}"
+            # Selections use these characters. The tracer writes * for a number.
+            name = re.sub(r"[,#@\s]", "_", f"{first.node}/{call.call}/{call.files}")
+            name = name.replace("*", "N").removesuffix("/.")
+            numbers[name] += 1
+            name += f"/{numbers[name]}"
+        source = first.node or survey.recording.records[0].node
+        point = Point(kind=KIND, name=name, text=text, source=source, line=line if call else "")
+        early = next(filter(survey.follows_early_reply, group[1:]), None)
+        survey.points.append(structs.replace(point, count=len(group) - (early is not None)))
+        survey.moments[name] = first
+        if early is not None:
+            survey.points.append(structs.replace(point, name=f"{name}-early"))
+            survey.moments[f"{name}-early"] = early
+
+
+def _make_images(
+    survey: FileSurvey, models: Sequence[CrashImages], moment: Moment, crash: Crash
+) -> tuple[Image, ...] | None:
+    """Return the image of each node; None if no write can be torn at this moment."""
+    images = []
+    for record, model, count in zip(survey.recording.records, models, moment.counts, strict=True):
+        is_only_killed = crash is Crash.TORN_WRITE and moment.node not in (record.node, "")
+        if (image := model.at(count, Crash.KILL if is_only_killed else crash)) is None:
+            return None
+        images.append(image)
+    return tuple(images)
+
+
+def _find_crashes(
+    survey: FileSurvey, moments: Sequence[Moment], models: Sequence[CrashImages]
+) -> None:
+    def identify(images: Sequence[Image], moment: Moment) -> Hashable:
+        layout = msgspec.json.encode(_get_layout(survey, moment))
+        has_history = moment.at_ns > history_begins_ns
+        return (*(image.digest for image in images), layout, has_history)
+
+    history_begins_ns = survey.history_begins_ns
+    replies_ns = sorted(it.time_ns for it in survey.journal if isinstance(it, Complete))
+    tried: set[Hashable] = set()
+    for crash in Crash:
+        if crash in POWER_CUTS and not survey.recording.survives_power_cut:
+            continue
+        last_moments = {
+            identify(images, moment): moment
+            for moment in moments
+            if (images := _make_images(survey, models, moment, crash)) is not None
+        }
+        for point in survey.points:
+            moment = survey.moments[point.name]
+            if (images := _make_images(survey, models, moment, crash)) is None:
+                continue
+            identity = identify(images, moment)
+            last = last_moments[identity]
+            layout = _get_layout(survey, moment)
+            found = CrashAtPoint(
+                crash=crash,
+                point=point,
+                moment=moment,
+                last_moment=last,
+                images=images,
+                layout=layout,
+                follows_early_reply=survey.follows_early_reply(last),
+            )
+            survey.all_crashes[found.name] = found
+            if (case := (identity, bisect_left(replies_ns, last.at_ns))) not in tried:
+                tried.add(case)
+                survey.crashes.append(found)
+
+
+def _list_omissions(survey: FileSurvey) -> Iterator[str]:
+    recording = survey.recording
+    unseen = [it for record in recording.records for it in record.unseen]
+    for way, is_made_up_for in dict.fromkeys((it.way, it.is_made_up_for) for it in unseen):
+        path = next(it.path for it in unseen if it.way == way)
+        text = f"writes through {way}" + (f", as to {path}" if path else "")
+        yield text if is_made_up_for else f"{text}, and all file operations after the first of them"
+    if not survey.points:
+        return
+    if not recording.survives_power_cut:
+        yield "power cuts, since the system promises no durability against them"
+    if survey.history_begins_ns > survey.moments[survey.points[0].name].at_ns:
+        yield "the data of crashes before the workload's setup is over, or before reset_history()"
+    if later := sum(point.count - 1 for point in survey.points):
+        yield f"{count_text(later, 'file operation')} like an earlier one at the same line"

@@ -1,0 +1,148 @@
+"""Makes the steps, and the plans of runs, that start a system on crash images.
+
+A *screening* tries many images on the same hosts, with little patience, and so only suspects. A
+*trial* is an ordinary run of one image, whose plan has the image and the history before it.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from msgspec import structs
+
+from splitbrain.core import crash_states
+from splitbrain.core.crash_states import (
+    NodeImage,
+    Recover,
+    Recovery,
+    RestoreImage,
+    StoredFile,
+    pack,
+)
+from splitbrain.core.run import Plan, RunResult
+from splitbrain.core.script import Call, End, Script, ScriptStep, SourceLine, read_history_resets
+from splitbrain.search.sweep.crash_images import Crash, Image
+from splitbrain.search.sweep.crash_moments import Moment, cut_history
+from splitbrain.search.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
+
+PATIENCE_S = 2.0
+"""How long a screening waits at least for the system to serve."""
+STARTS = 2
+_WORDS = {
+    Crash.KILL: "a kill before",
+    Crash.TORN_WRITE: "a kill within",
+    Crash.DATA_LOST: "a power cut that loses unsynced data, before",
+    Crash.NAMES_LOST: "a power cut that loses unsynced data and names, before",
+}
+
+
+def make_restore_step(
+    survey: FileSurvey,
+    crash: CrashAtPoint,
+    patience_s: float | None = None,
+    previous: CrashAtPoint | None = None,
+) -> RestoreImage:
+    """Return the step for a trial, or with patience for a screening.
+
+    previous: the crash that the same run has restored last, whose contents the nodes have.
+    """
+    records = survey.recording.records
+    earlier_images = (Image(),) * len(records) if previous is None else previous.images
+    crash_ns, begins_ns = crash.last_moment.at_ns, survey.history_begins_ns
+    since_ns = max(read_history_resets(survey.evidence.facts), default=0)
+    error_ns = max(record.clock_error_ns for record in records)
+    checks_data = crash_ns > begins_ns
+    return RestoreImage(
+        crash=f"{_WORDS[crash.crash]} {_describe_moment(crash.last_moment)}",
+        is_power_cut=crash.crash in POWER_CUTS,
+        images={
+            record.node: _pack_image(image, earlier)
+            for record, image, earlier in zip(records, crash.images, earlier_images, strict=True)
+            if record.folders
+        },
+        layout=crash.layout,
+        history=cut_history(survey.journal, since_ns, crash_ns, error_ns) if checks_data else (),
+        write=survey.recording.write,
+        checks_data=checks_data,
+        patience_s=patience_s,
+    )
+
+
+def _describe_moment(moment: Moment) -> str:
+    if moment.operation is None or moment.point is None:
+        return "the end of the test"
+    return f"the {moment.point.call} of {moment.operation.path} on {moment.node}"
+
+
+def _pack_image(image: Image, earlier: Image) -> NodeImage:
+    known = {file.digest for file in earlier.list_files() if file.kind == "file"}
+    files, contents = [], {}
+    for file in image.list_files():
+        digest = file.digest if file.kind == "file" else ""
+        if digest and digest not in known and digest not in contents:
+            contents[digest] = pack(file.read_chunks())
+        stored = StoredFile(
+            path=file.path,
+            kind=file.kind,
+            mode=file.mode,
+            owner=file.owner,
+            size=file.size,
+            digest=digest,
+            target=file.target,
+            same_as=file.same_as,
+        )
+        files.append(stored)
+    return NodeImage(tuple(files), contents)
+
+
+def plan_screening(
+    survey: FileSurvey, crashes: Sequence[CrashAtPoint], patience_s: float = PATIENCE_S
+) -> Plan:
+    """Return a plan that screens images. Only `read_recoveries` of its result means something."""
+    pairs = zip(crashes, (None, *crashes), strict=False)
+    return _make_plan(
+        survey, (make_restore_step(survey, it, patience_s, last) for it, last in pairs)
+    )
+
+
+def plan_trial(survey: FileSurvey, crash: CrashAtPoint) -> Plan:
+    """Return the plan of a run whose verdict says whether the system survives one image."""
+    return _make_plan(survey, [make_restore_step(survey, crash)])
+
+
+def is_screening(plan: Plan) -> bool:
+    """Return whether a plan is one of `plan_screening`."""
+    step = plan.crash_image
+    return step is not None and step.patience_s is not None
+
+
+def read_recoveries(result: RunResult) -> Sequence[Recovery]:
+    """Return the outcome of each image of a run. One that has ended early has fewer."""
+    return crash_states.read_recoveries(result.evidence.facts)
+
+
+def prepare_script(script: Script) -> Script:
+    """Return the script of a recorded test for a run on its images, without any steps."""
+    return structs.replace(script, calls=(), starts_load=False, records_files=False)
+
+
+def _make_plan(survey: FileSurvey, restores: Iterable[RestoreImage]) -> Plan:
+    plan = survey.plan
+    steps: list[ScriptStep] = []
+    for restore in restores:
+        steps += [restore, *[Recover()] * STARTS]
+    calls = tuple(
+        Call(step, SourceLine("sweep", number, type(step).__name__), id=number)
+        for number, step in enumerate([*steps, End()], 1)
+    )
+    script = structs.replace(prepare_script(plan.script or Script(test=plan.test)), calls=calls)
+    return replace(
+        plan,
+        script=script,
+        records_files=False,
+        observes=False,
+        nemeses=(),
+        scenarios=(),
+        schedule=None,
+        resolved=None,
+        operations=None,
+    )

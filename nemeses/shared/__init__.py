@@ -1,0 +1,1 @@
+"""What all nemeses build on."""

@@ -1,0 +1,260 @@
+"""Whole sweeps, each in a pytest session of its own."""
+
+import re
+import signal
+from xml.etree import ElementTree as ET
+
+import psutil
+import pytest
+from swept_project import Project
+
+from splitbrain.engine.store.sweep_file import Outcome
+from splitbrain.util.polling import tries
+
+pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+
+
+@pytest.fixture
+def project(tmp_path):
+    return Project(tmp_path, "--cluster embedded")  # which saves the start of one process
+
+
+def test_an_unchanged_test_is_swept_and_its_finding_repeats_and_can_be_accepted(tmp_path):
+    project = Project(tmp_path)
+    project.write("""
+@pytest.mark.parametrize("customer", ["o'hara & sons"])
+def test_it(splitbrain, customer):
+    with start_store(splitbrain) as cluster:
+        name = uuid.uuid4().hex
+        push_again_and_again(cluster, name)
+        assert count(cluster, name) == 1, "paid twice"
+
+def test_without_a_cluster(splitbrain):
+    with open("calls", "a") as file:
+        file.write("x")
+""")
+    output = project.run("pytest --splitbrain-sweep test_it.py --junitxml junit.xml", 1)
+    assert project.read_outcomes("sons]") == {
+        "reply-lost@clients/n1/PUSH": Outcome.FAILED,
+        "reply-lost@clients/n1/COUNT": Outcome.GAVE_UP,
+        "request-lost@clients/n1/PUSH": Outcome.SURVIVED,
+        "request-lost@clients/n1/COUNT": Outcome.GAVE_UP,
+        "server-killed@clients/n1/PUSH": Outcome.SURVIVED,
+        "server-killed@clients/n1/COUNT": Outcome.GAVE_UP,
+    }
+    assert re.search(r"^paid twice \(test_it.py:\d+\), 3 of 3 times", output, re.MULTILINE)
+    assert (project.folder / "calls").read_text() == "x"
+    swept, plain = ET.parse(project.folder / "junit.xml").iter("testcase")
+    assert "1 fails in 1 window" in swept.find("failure").get("message")
+    assert plain.find("failure") is None
+    (folder,) = (project.folder / "store" / "sweeps").iterdir()
+    assert len([*folder.rglob("result.json")]) == 1
+
+    repeat = re.search(r"^  repeat (.*)", output, re.MULTILINE)[1]
+    assert "1 trial: 1 fails" in project.run(repeat, 1)
+    project.run(re.search(r"^  accept (.*)", output, re.MULTILINE)[1], 0)
+    assert "(1 accepted)" in project.run(repeat, 0)
+
+
+def test_a_test_that_gives_up_must_leave_a_usable_system(project):
+    project.write("""
+@pytest.fixture(scope="module")
+def cluster(splitbrain_module):
+    with start_store(splitbrain_module) as cluster:
+        yield cluster
+
+@pytest.mark.splitbrain_sweep("request-lost@clients/n1/PUSH", "request-lost@clients/n1/POP")
+def test_it(cluster):
+    assert count(cluster, "locks") == 0, "still locked"
+    call(cluster, "PUSH locks")
+    call(cluster, "POP locks")
+""")
+    output = project.run("pytest", 1)
+    assert project.read_outcomes() == {
+        "request-lost@clients/n1/PUSH": Outcome.GAVE_UP,
+        "request-lost@clients/n1/POP": Outcome.FAILED,
+    }
+    assert "the test gave up, and then failed on what was left: still locked" in output
+
+
+def test_an_attempt_spares_the_reads_after_it_but_not_the_worker(project):
+    project.write("""
+def test_it(splitbrain):
+    with splitbrain.start(system=Shop, workload="none") as cluster:
+        call(cluster, "COUNT before")
+        done = cluster.watch_log("job is done")
+        with cluster.attempt() as attempt:
+            call(cluster, "PUSH jobs")
+        call(cluster, "COUNT after")
+        if attempt.ok:
+            done.wait(timeout_s=5)
+""")
+    output = project.run("pytest --splitbrain-sweep='reply-lost@*item*,reply-lost@clients/*'", 1)
+    assert project.read_outcomes() == {
+        "reply-lost@clients/store/PUSH.jobs": Outcome.GAVE_UP,
+        "reply-lost@worker/store/POP.jobs/reply=item": Outcome.FAILED,
+    }
+    assert re.search(r" 5 s.*3 of 3 times", output)
+
+
+def test_a_daemon_may_end_with_the_connection_error_but_with_no_other(project):
+    project.write("""
+def test_it(splitbrain):
+    with splitbrain.start(system=FragileShop, workload="none") as cluster:
+        cluster.sleep(5)
+""")
+    output = project.run("pytest --splitbrain-sweep='reply-lost@worker/*'", 1)
+    assert project.read_outcomes() == {
+        "reply-lost@worker/store/COUNT.first": Outcome.SURVIVED,
+        "reply-lost@worker/store/COUNT.second": Outcome.FAILED,
+    }
+    assert "crash-in-log: worker on n2" in output
+
+
+def test_other_styles_of_test_are_swept_by_workers_of_xdist(project):
+    project.write("""
+calls = []
+
+@pytest.fixture
+def cluster(splitbrain):
+    with start_store(splitbrain) as cluster:
+        yield cluster
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+@pytest.mark.anyio
+async def test_async(cluster):
+    async with cluster.aio.attempt() as attempt:
+        reader, writer = await asyncio.open_connection(cluster.address("n1"), PORT)
+        writer.write(b"PUSH jobs\\n")
+        await reader.readline()
+    assert attempt.ok or count(cluster, "jobs") == 1
+
+class TestIt(unittest.TestCase):
+    @pytest.fixture(autouse=True)
+    def take_runner(self, splitbrain):
+        self.runner = splitbrain
+
+    def setUp(self):
+        self.cluster = self.enterContext(start_store(self.runner))
+
+    def test_unittest(self):
+        self.assertEqual(call(self.cluster, "PUSH jobs"), "done")
+
+@pytest.mark.xfail(strict=True, reason="known")
+def test_known(cluster):
+    push_again_and_again(cluster, "jobs")
+    assert count(cluster, "jobs") == 1
+""")
+    output = project.run("pytest -n2 --splitbrain-sweep=reply-lost@clients/n1/PUSH.jobs", 0)
+    assert "2 passed, 1 xfailed" in output
+    assert [*project.read_outcomes("test_async").values()] == [Outcome.GAVE_UP]
+    assert [*project.read_outcomes("test_unittest").values()] == [Outcome.GAVE_UP]
+
+
+def test_threads_from_an_import_and_the_tests_own_fault_are_in_each_trial(project):
+    project.write("""
+thread = threading.Thread(target=time.sleep, args=[3600], daemon=True)
+thread.start()
+
+def test_it(splitbrain):
+    assert thread.is_alive()
+    with start_store(splitbrain) as cluster:
+        with cluster.kill("n1"):
+            pass
+        call(cluster, "PUSH jobs")
+    assert cluster.result.valid
+""")
+    output = project.run("pytest --splitbrain-sweep=reply-lost", 0)
+    assert [*project.read_outcomes().values()] == [Outcome.GAVE_UP]
+    assert "not swept: whether the system is usable" in output
+
+
+def test_a_sweep_that_has_tested_nothing_does_not_pass(project):
+    project.write("""
+def test_fails(splitbrain):
+    with start_store(splitbrain) as cluster:
+        assert count(cluster, "jobs") == 1
+
+def test_silent(splitbrain):
+    with start_store(splitbrain):
+        pass
+
+def test_simulated(splitbrain):
+    with splitbrain.start(system="raft", cluster="sim") as cluster:
+        cluster.wait_for_operations(50)
+""")
+    output = project.run("pytest --splitbrain-sweep", 1)
+    assert "3 failed" in output
+    assert "sweeping test_fails" not in output
+    assert "unknown: the test has no point to sweep" in output
+    assert "not swept: a sweep needs embedded hosts or Vagrant, not sim" in output
+
+    output = project.run("pytest -k silent --splitbrain-sweep=reply-lost@clients/n1/PUSH", 1)
+    assert "unknown: reply-lost@clients/n1/PUSH was not reached" in output
+
+
+def test_the_time_limit_of_a_test_is_that_of_each_trial(project):
+    project.write("""
+@pytest.fixture
+def cluster(splitbrain):
+    with start_store(splitbrain) as cluster:
+        yield cluster
+
+@pytest.mark.timeout(15, func_only=True)
+def test_it(cluster):
+    try:
+        call(cluster, "PUSH jobs")
+    except ConnectionError:
+        cluster.sleep(3600)
+""")
+    output = project.run("pytest --splitbrain-sweep=reply-lost", 1)
+    assert re.search(r"^Failed: Timeout .*15.*3 of 3 times", output, re.MULTILINE)
+
+
+def test_a_test_that_needs_the_network_of_its_session_takes_turns(project):
+    project.write("""
+NETWORK = os.environ.setdefault("NETWORK", os.readlink("/proc/self/ns/net"))
+
+def test_it(splitbrain):
+    assert os.readlink("/proc/self/ns/net") == NETWORK, "a service of this machine is missing"
+    with start_store(splitbrain) as cluster:
+        call(cluster, "PUSH jobs")
+""")
+    output = Project(project.folder).run("pytest --splitbrain-sweep=reply-lost", 0)
+    assert "the trials take turns" in output
+    assert [*project.read_outcomes().values()] == [Outcome.GAVE_UP]
+
+
+@pytest.mark.parametrize("ending", ["SIGINT", "SIGKILL"])
+def test_an_interrupted_sweep_leaves_no_process(project, ending):
+    project.write("""
+import subprocess
+
+def test_it(splitbrain):
+    with start_store(splitbrain) as cluster:
+        try:
+            call(cluster, "PUSH jobs")
+        except ConnectionError:
+            subprocess.Popen(["sleep", "3600"])
+            open("waiting", "w").close()
+            time.sleep(3600)
+""")
+    with project.start("pytest --splitbrain-sweep") as session:
+        assert any((project.folder / "waiting").exists() for _ in tries(300))
+        descendants = psutil.Process(session.pid).children(recursive=True)
+        session.send_signal(signal.Signals[ending])
+        output = session.communicate()[0]
+
+    def is_gone(process):
+        try:
+            return process.status() == psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:
+            return True
+
+    assert any(all(map(is_gone, descendants)) for _ in tries(120))
+    if ending == "SIGINT":
+        assert session.returncode == pytest.ExitCode.INTERRUPTED, output
+        assert set(project.read_outcomes().values()) == {Outcome.NOT_TRIED}

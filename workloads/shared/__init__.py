@@ -1,0 +1,1 @@
+"""What all workloads build on."""
