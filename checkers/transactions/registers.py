@@ -26,7 +26,8 @@ import numpy as np
 
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
 from splitbrain.checkers.registers.causal_order.clocks import Clocks, compute_clocks
-from splitbrain.checkers.registers.causal_order.program_order import Program
+from splitbrain.checkers.registers.causal_order.program_order import build_program
+from splitbrain.checkers.registers.causal_order.write_index import WriteIndex
 from splitbrain.checkers.shared.positions import compute_positions
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.cycles import (
@@ -46,9 +47,6 @@ from splitbrain.core.verdict import Anomaly
 
 MAX_ANOMALIES = 100
 """Limit on the anomalies of one name."""
-
-READS_AT_ONCE = 1 << 15
-"""Reads processed at a time, so that their vector clocks fit into the processor's cache."""
 
 Pairs = tuple[Integers, Integers]
 """Reads, and for each a transaction that also wrote its key and that its reader had seen."""
@@ -184,7 +182,10 @@ class Registers:
         writes = accesses.appends
         self.external_reads = np.flatnonzero((sources.writer >= 0) & (sources.writer != reads.txn))
 
-        self.program = _order_sessions(accesses)
+        # Each process is a session. An operation with an unknown outcome is its last, so that none
+        # is detached.
+        _, session = np.unique(accesses.history.process, return_inverse=True)
+        self.program = build_program(session, unknown=np.zeros(len(session), np.bool_))
 
         # Two sorted tables list the keys that each transaction wrote. The first is by transaction
         # and key (see `_encode`), and comes with the first entry for each of its items.
@@ -192,27 +193,12 @@ class Registers:
             self._encode(writes.txn, writes.key), return_index=True
         )
 
-        # The second, `_slots`, is by key and session (see `_encode_slot`).
-        txn, key = self._list_writes()
-        slot = self._encode_slot(key, self.program.session[txn], self.program.position[txn])
-        order = np.argsort(slot)
-        self._slots = slot[order]
-        self._txn_by_slot = txn[order]
+        # The second is by key and session.
+        self._write_index = WriteIndex(*self._list_writes(), session, self.program.position)
 
     def _encode(self, txn: Integers, key: Integers | int) -> Integers:
         """Pack each pair of a transaction and a key into one number, which `divmod` unpacks."""
         return txn * self.accesses.key_limit + key
-
-    def _encode_slot(
-        self, key: Integers, session: Integers | int, position: Integers | int = 0
-    ) -> Integers:
-        """Pack a key, a session and a position in that session into one number, a *slot*.
-
-        Slots sort in that order. So one binary search in `_slots` finds the last write of a key
-        that a session made before some position.
-        """
-        program = self.program
-        return (key * program.session_count + session) * (program.position_limit + 1) + position
 
     def _list_writes(self) -> tuple[Integers, Integers]:
         """Return two columns with each transaction and each key that it wrote, sorted."""
@@ -324,10 +310,12 @@ class Registers:
         pairs = self.find_writers_seen_by_transaction()
         reads = np.flatnonzero(self.sources.is_clear_first_access)
         txn = self.accesses.reads.txn[reads]
-        session_pairs = self._find_last_writers(
-            reads, self.program.session[txn], self.program.position[txn]
+        found, writer = self._write_index.find_last(
+            self.accesses.reads.key[reads], self.program.session[txn], 0, self.program.position[txn]
         )
-        return _concatenate_pairs([pairs, session_pairs])
+        session_pairs = self._drop_own_writers(reads[found], writer)
+        read, writer = map(np.concatenate, zip(pairs, session_pairs, strict=True))
+        return read, writer
 
     def find_writers_seen_causally(self) -> Pairs:
         """For causal consistency: return the last writer of the key in each session's causal past.
@@ -338,14 +326,13 @@ class Registers:
             return self._find_writers_without_clocks()
 
         past = self._compute_clocks()
-        reads = np.flatnonzero(self.sources.is_clear_first_access)
-        reads = reads[~np.isin(self.accesses.reads.txn[reads], past.cyclic)]
-        reads = reads[np.argsort(self.accesses.reads.key[reads], kind="stable")]
-
-        pairs: list[Pairs] = []
-        for start in range(0, len(reads), READS_AT_ONCE):
-            pairs += self._find_writers_in_past(reads[start : start + READS_AT_ONCE], past)
-        return _concatenate_pairs(pairs)
+        reads = self.accesses.reads
+        read = np.flatnonzero(self.sources.is_clear_first_access & ~np.isin(reads.txn, past.cyclic))
+        # What precedes the source of a read needs no further edge.
+        found, writer = self._write_index.find_missed(
+            past, reads.txn[read], reads.key[read], self.sources.writer[read]
+        )
+        return self._drop_own_writers(read[found], writer)
 
     def _compute_clocks(self) -> Clocks:
         """Return vector clocks: for each transaction, how much of each session precedes it."""
@@ -356,25 +343,6 @@ class Registers:
         return compute_clocks(
             self.program, reader, self.sources.writer[self.external_reads], topological_rank
         )
-
-    def _find_writers_in_past(self, reads: Integers, past: Clocks) -> Iterator[Pairs]:
-        """Yield, for each session, its last writers that precede the readers but not their sources.
-
-        What precedes the source of a read needs no further edge.
-        """
-        reader_clock = past.get_vectors(self.accesses.reads.txn[reads])
-        source_clock = np.zeros_like(reader_clock)
-        with_source = np.flatnonzero(self.sources.writer[reads] >= 0)
-        source = self.sources.writer[reads[with_source]]
-        source_clock[with_source] = past.get_vectors(source)
-        source_clock[with_source, past.chain[source]] += 1  # count the source itself
-
-        # Transpose the clocks, so that each row is one session.
-        seen_by_reader = np.ascontiguousarray(reader_clock.T)
-        seen_by_source = np.ascontiguousarray(source_clock.T)
-        for session, (until, since) in enumerate(zip(seen_by_reader, seen_by_source, strict=True)):
-            ahead = np.flatnonzero(until > since)
-            yield self._find_last_writers(reads[ahead], session, until[ahead], since[ahead])
 
     def _find_writers_without_clocks(self) -> Pairs:
         """Find the causally seen writers if there are too many sessions for vector clocks.
@@ -564,46 +532,9 @@ class Registers:
     def _keep_writers(self, read: Integers, txn: Integers) -> Pairs:
         """Keep the pairs in which the transaction wrote the read's key and is not its source."""
         kept = index_in(self._write_codes, self._encode(txn, self.accesses.reads.key[read])) >= 0
-        kept &= (txn != self.sources.writer[read]) & (txn != self.accesses.reads.txn[read])
+        return self._drop_own_writers(read[kept], txn[kept])
+
+    def _drop_own_writers(self, read: Integers, txn: Integers) -> Pairs:
+        """Drop the pairs in which the transaction is the read's source, or made the read."""
+        kept = (txn != self.sources.writer[read]) & (txn != self.accesses.reads.txn[read])
         return read[kept], txn[kept]
-
-    def _find_last_writers(
-        self,
-        read: Integers,
-        session: Integers | int,
-        until: Integers,
-        since: Integers | int = 0,
-    ) -> Pairs:
-        """Return the last writer of each read's key in a session, from `since` up to `until`."""
-        if not len(self._slots):
-            return read[:0], read[:0]
-        session_start = self._encode_slot(self.accesses.reads.key[read], session)
-        last_slot = np.searchsorted(self._slots, session_start + until) - 1
-        exists = (last_slot >= 0) & (self._slots[last_slot] >= session_start + since)
-        read = read[exists]
-        txn = self._txn_by_slot[last_slot[exists]]
-        others = (txn != self.sources.writer[read]) & (txn != self.accesses.reads.txn[read])
-        return read[others], txn[others]
-
-
-def _concatenate_pairs(parts: list[Pairs]) -> Pairs:
-    if not parts:
-        return np.zeros(0, np.int64), np.zeros(0, np.int64)
-    return np.concatenate([read for read, _ in parts]), np.concatenate([txn for _, txn in parts])
-
-
-def _order_sessions(accesses: Accesses) -> Program:
-    """Return the order of each process. An operation with an unknown outcome is its last."""
-    _, session = np.unique(accesses.history.process, return_inverse=True)
-    order = np.argsort(session, kind="stable")
-    starts = np.searchsorted(session[order], session[order])
-    position = np.empty(len(order), np.int64)
-    position[order] = np.arange(len(order)) - starts
-    return Program(
-        session=session,
-        position=position,
-        detached=np.zeros(len(order), np.bool_),
-        order=order,
-        position_limit=int(position.max()) + 2,
-        session_count=int(session.max()) + 1,
-    )

@@ -17,21 +17,21 @@ the first two entries of chain 0 in its past, and none of chain 1.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
 
 import numpy as np
-from numpy.typing import NDArray
 
 from splitbrain.checkers.registers.causal_order.ancestry import Ancestry
 from splitbrain.checkers.registers.causal_order.clocks import Clocks, compute_clocks
 from splitbrain.checkers.registers.causal_order.graphs import Edges
 from splitbrain.checkers.registers.causal_order.program_order import build_program
 from splitbrain.checkers.registers.causal_order.reads_from import Accesses
+from splitbrain.checkers.registers.causal_order.write_index import WriteIndex
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Integers
 from splitbrain.core.history import OPEN
 
 _MAX_CANDIDATES = 100
@@ -39,9 +39,6 @@ _MAX_CANDIDATES = 100
 _MAX_SPANNED_ENTRIES = 1_000_000
 """The limit on the total distance of those pairs. A pair's distance is the difference of its two
 entries, and the time to find a path between them grows with it."""
-
-_CHUNK = 2**15
-"""Reads processed at a time, so that their clocks fit into the processor's cache."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +73,7 @@ class Past:
 
     def __init__(self, accesses: Accesses, extra: tuple[Integers, Integers] | None = None) -> None:
         self.accesses = accesses
-        self.program = build_program(accesses)
+        self.program = build_program(accesses.session, accesses.unknown)
         later_ends = np.flatnonzero(accesses.source >= 0)
         earlier_ends = accesses.source[later_ends]
         if extra is not None:
@@ -266,12 +263,10 @@ def approximate_order(accesses: Accesses) -> Integers:
 
 def find_missed_writes(accesses: Accesses, clocks: Clocks, reads: Integers) -> MissedWrites:
     """Return the writes that these reads missed. Each read must have a source."""
-    index = _WriteIndex(accesses, clocks)
-    by_key = reads[np.argsort(accesses.key[reads], kind="stable")]
-    pairs = [pair for part in _split_into_chunks(by_key) for pair in index.find_missed(part)]
-    read = np.concatenate([pair[0] for pair in pairs] or [np.zeros(0, np.int64)])
-    write = np.concatenate([pair[1] for pair in pairs] or [np.zeros(0, np.int64)])
-    return _classify_missed(accesses, clocks, read, write)
+    writes = np.flatnonzero(accesses.writes)
+    index = WriteIndex(writes, accesses.key[writes], clocks.chain, clocks.position)
+    missing, write = index.find_missed(clocks, reads, accesses.key[reads], accesses.source[reads])
+    return _classify_missed(accesses, clocks, reads[missing], write)
 
 
 def _classify_missed(
@@ -283,76 +278,3 @@ def _classify_missed(
     with_writer = np.flatnonzero(~stale)
     stale[with_writer] = order.follows(write[with_writer], source[with_writer])
     return MissedWrites(read=read, write=write, stale=np.flatnonzero(stale))
-
-
-class _WriteIndex:
-    """The writes sorted by key, chain and position.
-
-    A binary search then finds the last write of a key in the part of a chain that a clock covers.
-    """
-
-    def __init__(self, accesses: Accesses, clocks: Clocks) -> None:
-        self._accesses = accesses
-        self._clocks = clocks
-
-        # This exceeds every component of a clock, so the packed ranges of chains do not overlap.
-        self._slots_per_chain = int(clocks.position.max()) + 2 if len(accesses) else 1
-        writes = np.flatnonzero(accesses.writes)
-        packed = self._pack(accesses.key[writes], clocks.chain[writes], clocks.position[writes])
-        order = np.argsort(packed, kind="stable")
-        self.writes = writes[order]
-        self._packed = packed[order]
-
-    def _pack(self, key: Integers, chain: Integers | int, position: Integers | int) -> Integers:
-        """Pack a key, a chain and a position into one integer that sorts in this order."""
-        return (key * self._clocks.chain_count + chain) * self._slots_per_chain + position
-
-    def find_missed(self, reads: Integers) -> Iterator[tuple[Integers, Integers]]:
-        """Yield pairs (reads, missed writes), chain by chain."""
-        if not len(self.writes):
-            return
-        key = self._accesses.key[reads]
-        known_to_reads = _split_by_chain(self._clocks.get_vectors(reads))
-        known_to_sources = _split_by_chain(self._compute_source_clocks(reads))
-
-        # In each chain, the missed writes lie between the clock of the source and that of the read.
-        for chain, (since, until) in enumerate(zip(known_to_sources, known_to_reads, strict=True)):
-            ahead = np.flatnonzero(until > since)
-            exists, missed = self._find_last_writes(key[ahead], chain, since[ahead], until[ahead])
-            yield reads[ahead[exists]], missed
-
-    def _compute_source_clocks(self, reads: Integers) -> NDArray[np.int32]:
-        """Return the clock of each read's source, raised so that it counts the source itself.
-
-        The clock of an initial value is all zeros.
-        """
-        clocks = self._clocks
-        source = self._accesses.source[reads]
-        with_writer = np.flatnonzero(source >= 0)
-        writers = source[with_writer]
-        source_clocks = np.zeros((len(reads), clocks.chain_count), np.int32)
-        source_clocks[with_writer] = clocks.get_vectors(writers)
-        source_clocks[with_writer, clocks.chain[writers]] += 1
-        return source_clocks
-
-    def _find_last_writes(
-        self, key: Integers, chain: int, since: Integers | int, until: Integers
-    ) -> tuple[Booleans, Integers]:
-        """Find for each key its last write in a chain with `since <= position < until`.
-
-        Returns a mask of the keys that have such a write, and the writes of these keys.
-        """
-        chain_start = self._pack(key, chain, 0)
-        last = np.searchsorted(self._packed, chain_start + until) - 1
-        exists = (last >= 0) & (self._packed[last] >= chain_start + since)
-        return exists, self.writes[last[exists]]
-
-
-def _split_by_chain(clock_rows: NDArray[np.int32]) -> NDArray[np.int32]:
-    """Transpose clocks, so that each row holds the components of one chain."""
-    return np.ascontiguousarray(clock_rows.T)
-
-
-def _split_into_chunks(entries: Integers) -> Iterator[Integers]:
-    for start in range(0, len(entries), _CHUNK):
-        yield entries[start : start + _CHUNK]

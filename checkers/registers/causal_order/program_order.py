@@ -16,7 +16,6 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.registers.causal_order.reads_from import Accesses
 from splitbrain.core.columns import Booleans, Integers
 
 WIDE = 64
@@ -72,17 +71,16 @@ class Program:
         return previous
 
 
-def build_program(accesses: Accesses) -> Program:
-    """Return the program order of all sessions."""
-    session = accesses.session
-    count = len(accesses)
+def build_program(session: Integers, unknown: Booleans) -> Program:
+    """Return the program order, given each entry's session and whether its outcome is unknown."""
+    count = len(session)
     by_session = np.argsort(session, kind="stable")
     sorted_session = session[by_session]
 
     # An entry ends its session if the next one in `by_session` belongs to another.
     ends_session = np.ones(count, np.bool_)
     ends_session[by_session[:-1]] = sorted_session[1:] != sorted_session[:-1]
-    detached = accesses.unknown & ~ends_session
+    detached = unknown & ~ends_session
 
     # The position of an entry is the number of attached entries before it in its session. Count
     # them across all sessions, and subtract the count at the session's first entry.
@@ -97,5 +95,5 @@ def build_program(accesses: Accesses) -> Program:
         detached=detached,
         order=by_session[attached],
         position_limit=int(position.max()) + 2 if count else 1,
-        session_count=accesses.session_count,
+        session_count=int(session.max(initial=-1)) + 1,
     )
