@@ -21,7 +21,6 @@ import numpy as np
 from splitbrain.checkers.data_types.counter.reads import NO_EARLIER_READ, find_best_earlier_reads
 from splitbrain.checkers.data_types.counter.tally import Reads
 from splitbrain.checkers.registers.causal_order import graphs
-from splitbrain.checkers.registers.causal_order.reads_from import rank_densely
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.findings import (
     Description,
@@ -29,7 +28,7 @@ from splitbrain.checkers.shared.findings import (
     build_vacuous_verdict,
     build_verdict,
 )
-from splitbrain.checkers.shared.numbering import compact_integers, number_values
+from splitbrain.checkers.shared.numbering import compact_integers, number_values, rank_densely
 from splitbrain.checkers.shared.numbers import parse_number, rank_numbers
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.positions import KeyWindows, compute_positions

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.registers.causal_order.reads_from import Accesses, rank_densely
+from splitbrain.checkers.registers.causal_order.reads_from import Accesses
 from splitbrain.checkers.registers.register_checker import RegisterHistory
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
+from splitbrain.checkers.shared.numbering import rank_densely
 from splitbrain.core.arrays import accumulate_maximum
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.verdict import Anomaly

@@ -17,10 +17,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.checkers.registers.causal_order.reads_from import INITIAL, Accesses, rank_densely
+from splitbrain.checkers.registers.causal_order.reads_from import INITIAL, Accesses
 from splitbrain.checkers.registers.real_time import Spans, mask_measurable_reads
 from splitbrain.checkers.registers.register_checker import RegisterHistory
 from splitbrain.checkers.shared.findings import AnomalyCollector
+from splitbrain.checkers.shared.numbering import rank_densely
 from splitbrain.core.columns import Integers
 
 _TICKS_NS = (1, 1_000, 1_000_000, 1_000_000_000)

@@ -22,11 +22,10 @@ from splitbrain.checkers.registers.causal_order.reads_from import (
     INITIAL,
     Accesses,
     match_reads,
-    rank_densely,
 )
 from splitbrain.checkers.registers.real_time import find_best_before, measure_spans
 from splitbrain.checkers.shared.findings import anomaly
-from splitbrain.checkers.shared.numbering import number_column
+from splitbrain.checkers.shared.numbering import number_column, rank_densely
 from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.checkers.shared.positions import running_maximum
 from splitbrain.core.columns import Booleans, Integers

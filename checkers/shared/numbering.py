@@ -232,6 +232,11 @@ def index_distinct(items: Integers | Codes) -> tuple[Integers, Integers]:
     return np.flatnonzero(is_offset_used) + least, index_by_offset[offsets]
 
 
+def rank_densely(items: Integers) -> Integers:
+    """Replace each integer by its rank among the distinct integers, as `index_distinct` does."""
+    return index_distinct(items)[1]
+
+
 def _read_integer_columns(singles: Sequence[Column], pairs: Column) -> list[_Nullable] | None:
     """Return all columns as integers, the halves of pairs last; None if there are other values."""
     columns: list[_Nullable] = []

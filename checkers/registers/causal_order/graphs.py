@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.checkers.shared.numbering import index_distinct
 from splitbrain.core.arrays import find_group_starts, invert_order, mark_ranges, split_by_label
 from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 
@@ -23,9 +24,6 @@ _MAX_EDGE_VISITS = 2_000_000
 _FREE_STEP_COST = 2.0**-24
 """The weight of a free edge in the search. It is so small that the number of free edges only breaks
 ties between cycles of equal cost."""
-
-_MAX_SLOTS_PER_EDGE = 8
-"""Nodes are renumbered with a lookup table, unless it needs more slots per edge than this."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,15 +116,8 @@ def shortest_cycle(component: Edges) -> list[int]:
 
 def _renumber_nodes(edges: Edges) -> tuple[Integers, Integers, Integers]:
     """Return the sorted nodes that have edges, and the tails and heads as indexes among them."""
-    size = int(max(edges.tail.max(), edges.head.max())) + 1
-    if size > _MAX_SLOTS_PER_EDGE * len(edges.tail):
-        nodes, both = np.unique(np.concatenate([edges.tail, edges.head]), return_inverse=True)
-        return nodes, both[: len(edges.tail)], both[len(edges.tail) :]
-
-    is_node = np.zeros(size, np.bool_)
-    is_node[edges.tail] = is_node[edges.head] = True
-    number = np.cumsum(is_node) - 1
-    return np.flatnonzero(is_node), number[edges.tail], number[edges.head]
+    nodes, both = index_distinct(np.concatenate([edges.tail, edges.head]))
+    return nodes, both[: len(edges.tail)], both[len(edges.tail) :]
 
 
 class _Graph:

@@ -31,7 +31,12 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from splitbrain.checkers.registers.linearizability.register_route import find_chains
-from splitbrain.checkers.shared.numbering import compact_integers, number_column, number_values
+from splitbrain.checkers.shared.numbering import (
+    compact_integers,
+    number_column,
+    number_values,
+    rank_densely,
+)
 from splitbrain.checkers.shared.observations import split_cas_argument
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.history import FAIL_CODE, INFO_CODE, OK_CODE, History
@@ -181,22 +186,6 @@ def _renumber_sources(source: Integers, is_entry: Booleans) -> None:
     entry_by_candidate = np.cumsum(is_entry) - 1
     has_writer = source >= 0
     source[has_writer] = entry_by_candidate[source[has_writer]]
-
-
-def rank_densely(items: Integers) -> Integers:
-    """Replace each integer by its rank among the distinct integers, starting at 0."""
-    if not len(items):
-        return items
-    low = int(items.min())
-    high = int(items.max())
-
-    # Sort the integers if their range is too wide for a lookup table.
-    if high - low > 4 * len(items) + 1000:
-        ranks: Integers = np.unique(items, return_inverse=True)[1].astype(np.int64)
-        return ranks
-    used = np.zeros(high - low + 1, np.bool_)
-    used[items - low] = True
-    return (np.cumsum(used) - 1)[items - low]
 
 
 def _list_candidates(
