@@ -407,19 +407,8 @@ def number_components(edges: Edges) -> Integers:
     else:
         give_back_memory()
 
-    return _find_components_with_scipy(edges, size)
-
-
-def _find_components_with_scipy(edges: Edges, size: int) -> Integers:
-    from scipy.sparse import coo_matrix  # noqa: PLC0415 - only judging needs it, not a run
-    from scipy.sparse.csgraph import connected_components  # noqa: PLC0415
-
-    matrix = coo_matrix(
-        (np.ones(len(edges.tail), np.int8), (edges.tail, edges.head)), shape=(size, size)
-    )
-    count, label = connected_components(matrix.tocsr(), directed=True, connection="strong")
-    topological_label: Integers = count - label  # scipy numbers the last component first
-    return topological_label
+    last_first = graphs.label_components(edges.tail, edges.head, size)
+    return int(last_first.max()) + 1 - last_first
 
 
 def _sort_topologically(edges: Edges, size: int) -> Sequence[int]:

@@ -24,7 +24,8 @@ import numpy as np
 
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.violation import Violation
-from splitbrain.core.arrays import index_in
+from splitbrain.checkers.registers.causal_order.graphs import label_components
+from splitbrain.core.arrays import fill_forward, index_in
 from splitbrain.core.columns import Integers, order_by
 
 CYCLE_NAMES = ("G1c", "G1c-realtime")
@@ -36,33 +37,6 @@ class _Edges(NamedTuple):
 
     tail: Integers
     head: Integers
-
-
-class _Graph:
-    """A directed graph. The methods import scipy themselves, because scipy is slow to load."""
-
-    def __init__(self, edges: list[_Edges], node_count: int) -> None:
-        from scipy.sparse import csr_array  # noqa: PLC0415
-
-        tail = np.concatenate([part.tail for part in edges])
-        head = np.concatenate([part.head for part in edges])
-        self._matrix = csr_array((np.ones(len(tail)), (tail, head)), (node_count, node_count))
-
-    def find_components(self) -> Integers:
-        """Return the number of each node's strongly connected component."""
-        from scipy.sparse import csgraph  # noqa: PLC0415
-
-        component: Integers = csgraph.connected_components(self._matrix, connection="strong")[1]
-        return component
-
-    def find_shortest_path(self, start: int, end: int) -> list[int]:
-        from scipy.sparse import csgraph  # noqa: PLC0415
-
-        _, predecessor = csgraph.breadth_first_order(self._matrix, start)
-        path = [end]
-        while predecessor[path[-1]] >= 0:
-            path.append(int(predecessor[path[-1]]))
-        return path[::-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,9 +58,7 @@ class Transactions:
         starts_transaction[:1] = True
         starts_transaction[1:] |= (np.diff(version.items) != 0) | ~version.present[:-1]
         # Carry each starting row forward: five rows with starts at 0 and 3 give [0, 0, 0, 3, 3].
-        first_row = np.maximum.accumulate(
-            np.where(starts_transaction, np.arange(len(starts_transaction)), 0)
-        )
+        first_row = fill_forward(np.arange(len(starts_transaction)), starts_transaction)
         return cls(record, first_row, is_read_committed)
 
     def find_violations(self, proofs: int) -> Iterator[Violation]:
@@ -172,8 +144,8 @@ class Transactions:
         reported_nodes: Integers = np.zeros(0, np.int64)
         for name, edges in zip(CYCLE_NAMES, (without_time, with_time), strict=True):
             # The second half of the nodes are the moments that `_link_in_real_time` adds.
-            graph = _Graph(edges, 2 * row_count)
-            component = graph.find_components()
+            graph = _Edges(*map(np.concatenate, zip(*edges, strict=True)))
+            component = label_components(graph.tail, graph.head, 2 * row_count)
             send_component = component[deliveries.tail]
             is_on_cycle = send_component == component[deliveries.head]
             is_reported = np.isin(send_component, component[reported_nodes])
@@ -215,9 +187,22 @@ class Transactions:
         ]
 
 
-def _trace_cycle(graph: _Graph, deliveries: _Edges, delivery: int) -> list[int]:
+def _find_shortest_path(graph: _Edges, start: int, end: int) -> list[int]:
+    from scipy.sparse import csgraph, csr_array  # noqa: PLC0415 - slow to import
+
+    node_count = int(max(graph.tail.max(), graph.head.max())) + 1
+    matrix = csr_array((np.ones(len(graph.tail)), (graph.tail, graph.head)), (node_count,) * 2)
+    _, predecessor = csgraph.breadth_first_order(matrix, start)
+    path = [end]
+    while predecessor[path[-1]] >= 0:
+        path.append(int(predecessor[path[-1]]))
+    return path[::-1]
+
+
+def _trace_cycle(graph: _Edges, deliveries: _Edges, delivery: int) -> list[int]:
     """Return a delivery, and those on a shortest path from its poll back to its send."""
-    path = graph.find_shortest_path(int(deliveries.head[delivery]), int(deliveries.tail[delivery]))
+    start, end = int(deliveries.head[delivery]), int(deliveries.tail[delivery])
+    path = _find_shortest_path(graph, start, end)
     cycle = [delivery]
     for tail, head in pairwise(path):
         matching = np.flatnonzero((deliveries.tail == tail) & (deliveries.head == head))

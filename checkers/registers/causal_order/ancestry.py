@@ -30,6 +30,7 @@ from itertools import chain
 
 import numpy as np
 
+from splitbrain.checkers.registers.causal_order.graphs import label_components
 from splitbrain.checkers.shared.positions import Columns
 from splitbrain.core.arrays import compute_suffix_minima, invert_order, mark_ranges
 from splitbrain.core.columns import Booleans, Integers, order_by
@@ -344,13 +345,8 @@ def _rank_topologically(edges: Pairs, hint: Integers) -> tuple[Integers, bool]:
     if (tail < head).all():
         return hint_rank, False
 
-    from scipy.sparse import coo_matrix  # noqa: PLC0415 - only judging needs it, not a run
-    from scipy.sparse.csgraph import connected_components  # noqa: PLC0415
-
-    # scipy numbers the components in the order in which a depth-first search finishes them,
-    # starting from node 0, 1 and so on. With the edges reversed, that puts predecessors first.
-    matrix = coo_matrix((np.ones(len(tail), np.bool_), (head, tail)), shape=(len(hint_rank),) * 2)
-    component = connected_components(matrix.tocsr(), directed=True, connection="strong")[1]
+    # With the edges reversed, the numbers of the components put predecessors first.
+    component = label_components(head, tail, len(hint_rank))
     final_rank = invert_order(order_by((component.astype(np.int64),)))
     is_cyclic = not (final_rank[tail] < final_rank[head]).all()
     return final_rank[hint_rank], is_cyclic

@@ -15,8 +15,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.checkers.shared.numbering import index_distinct
+from splitbrain.checkers.shared.positions import Columns
 from splitbrain.core.arrays import find_group_starts, invert_order, mark_ranges, split_by_label
-from splitbrain.core.columns import Booleans, Codes, Integers, order_by
+from splitbrain.core.columns import Codes, Integers, order_by
 
 _MAX_EDGE_VISITS = 2_000_000
 """Limit on the edges that the search for the shortest cycle visits."""
@@ -27,7 +28,7 @@ ties between cycles of equal cost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Edges:
+class Edges(Columns):
     """Directed edges as parallel arrays."""
 
     tail: Integers | Codes
@@ -43,9 +44,6 @@ class Edges:
             head=np.concatenate([part[1] for part in parts]),
             cost=np.concatenate([np.full(len(part[0]), part[2], np.int64) for part in parts]),
         )
-
-    def take(self, rows: Integers | Booleans) -> Edges:
-        return Edges(tail=self.tail[rows], head=self.head[rows], cost=self.cost[rows])
 
 
 def find_cyclic_components(edges: Edges, order: Integers) -> Sequence[Edges]:
@@ -73,16 +71,26 @@ def find_strong_components(edges: Edges) -> Sequence[Edges]:
     if not len(edges.tail):
         return []
     nodes, tail, head = _renumber_nodes(edges)
-    from scipy.sparse import coo_matrix  # noqa: PLC0415 - only judging needs it, not a run
-    from scipy.sparse.csgraph import connected_components  # noqa: PLC0415
-
-    matrix = coo_matrix((np.ones(len(tail), np.int8), (tail, head)), shape=(len(nodes),) * 2)
-    _, component = connected_components(matrix.tocsr(), directed=True, connection="strong")
+    component = label_components(tail, head, len(nodes))
 
     # An edge is on a cycle if both its ends are in one component.
     cyclic_edges = np.flatnonzero(component[tail] == component[head])
     groups = split_by_label(cyclic_edges, component[tail[cyclic_edges]])
     return [edges.take(group) for group in sorted(groups, key=len)]
+
+
+def label_components(tail: Integers | Codes, head: Integers | Codes, node_count: int) -> Integers:
+    """Return the number of each node's strongly connected component.
+
+    scipy numbers the components in the order in which a depth-first search finishes them, starting
+    from node 0, 1 and so on. So edges between components lead from a higher number to a lower one.
+    """
+    from scipy.sparse import coo_matrix  # noqa: PLC0415 - only judging needs it, not a run
+    from scipy.sparse.csgraph import connected_components  # noqa: PLC0415
+
+    matrix = coo_matrix((np.ones(len(tail), np.bool_), (tail, head)), shape=(node_count,) * 2)
+    component: Integers = connected_components(matrix.tocsr(), connection="strong")[1]
+    return component
 
 
 def shortest_cycle(component: Edges) -> list[int]:
