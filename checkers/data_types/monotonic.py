@@ -33,12 +33,12 @@ from splitbrain.checkers.shared.numbers import parse_number, rank_numbers
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.positions import KeyWindows, compute_positions
 from splitbrain.checkers.transactions.cycles import ONWARD, WW, GraphBuilder
+from splitbrain.core.arrays import pair_neighbours
 from splitbrain.core.columns import (
     Column,
     IntegerColumn,
     Integers,
     build_column,
-    order_by,
 )
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
@@ -198,12 +198,9 @@ class _Sightings:
         generated = np.flatnonzero(self.history.is_f(GENERATE)[self.row])
         group = self._group(by_session=by_session)
 
-        # Sort by group, then by value, then by row, so that repeats become neighbours.
-        sort_columns = (self.row[generated], self.value_rank[generated], group[generated])
-        sightings = generated[order_by(sort_columns)]
-        is_repeated = (np.diff(self.value_rank[sightings]) == 0) & (np.diff(group[sightings]) == 0)
-        for at in np.flatnonzero(is_repeated).tolist():
-            yield _Decrease(int(sightings[at]), int(sightings[at + 1]), "as well")
+        earlier, later = pair_neighbours(group[generated], self.value_rank[generated])
+        for first, second in zip(generated[earlier], generated[later], strict=True):
+            yield _Decrease(int(first), int(second), "as well")
 
     def _find_decreases(
         self, group: Integers, begun: Integers, ended: Integers, how: str

@@ -42,7 +42,8 @@ from numpy.typing import NDArray
 from splitbrain.checkers.registers.causal_order import graphs
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.real_time import fits_real_time
-from splitbrain.core.columns import Booleans, Codes, Integers, lengths_to_offsets, order_by
+from splitbrain.core.arrays import pair_neighbours
+from splitbrain.core.columns import Booleans, Codes, Integers, lengths_to_offsets
 from splitbrain.core.history import OPEN, History
 from splitbrain.util.resource_limits import give_back_memory
 
@@ -229,9 +230,8 @@ class GraphBuilder:
         """Order the transactions of each process that took effect."""
         history = accesses.history
         rows = np.flatnonzero(~accesses.aborted)
-        rows = rows[order_by((history.invoke_index[rows], history.process[rows]))]
-        same = history.process[rows][1:] == history.process[rows][:-1]
-        self.add(PROCESS, rows[:-1][same], rows[1:][same])
+        earlier, later = pair_neighbours(history.process[rows], by=history.invoke_index[rows])
+        self.add(PROCESS, rows[earlier], rows[later])
 
     def add_realtime(self, history: History, rows: Integers, ended: Integers) -> None:
         """Add real-time order with linearly many edges, through one node per completion.

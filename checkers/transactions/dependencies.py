@@ -39,7 +39,8 @@ from splitbrain.checkers.transactions.cycles import (
     GraphBuilder,
 )
 from splitbrain.checkers.transactions.versions import States, Versions
-from splitbrain.core.columns import Integers, order_by
+from splitbrain.core.arrays import pair_neighbours
+from splitbrain.core.columns import Integers
 
 MAX_COMPONENTS = 100
 """Limit on the strongly connected components that are searched for violations of monotonic view."""
@@ -206,10 +207,9 @@ def _pair_by_time(
 
     entry: the appends to consider.
     """
-    key = accesses.appends.key[entry]
-    by_key_and_time = order_by((moment[accesses.appends.txn[entry]], key))
-    is_same_key = np.diff(key[by_key_and_time]) == 0
-    return entry[by_key_and_time[:-1][is_same_key]], entry[by_key_and_time[1:][is_same_key]]
+    appends = accesses.appends
+    earlier, later = pair_neighbours(appends.key[entry], by=moment[appends.txn[entry]])
+    return entry[earlier], entry[later]
 
 
 def find_nonmonotonic_views(
@@ -285,10 +285,9 @@ class _OperationGraph:
         reads = self._accesses.reads
         appends = self._accesses.appends
         txn = np.concatenate([reads.txn, appends.txn])
-        program_order = order_by((np.concatenate([reads.index, appends.index]), txn))
-        nodes = np.concatenate([self._read_node, self._append_node])[program_order]
-        is_same_txn = np.diff(txn[program_order]) == 0
-        self.edges.add(ONWARD, nodes[:-1][is_same_txn], nodes[1:][is_same_txn])
+        earlier, later = pair_neighbours(txn, by=np.concatenate([reads.index, appends.index]))
+        nodes = np.concatenate([self._read_node, self._append_node])
+        self.edges.add(ONWARD, nodes[earlier], nodes[later])
 
     def add_consecutive_versions(self) -> None:
         """Add WW edges from the writer of each element to the append of the next one."""

@@ -21,8 +21,8 @@ from splitbrain.checkers.transactions.cycles import RW, RWW, WR, Step
 from splitbrain.checkers.transactions.dependencies import decode_write_proof, is_write_proof
 from splitbrain.checkers.transactions.levels import EdgeExplainer, build_anomaly
 from splitbrain.checkers.transactions.versions import States, Versions, compute_read_states
-from splitbrain.core.arrays import index_in
-from splitbrain.core.columns import Integers, expand_ranges, order_by
+from splitbrain.core.arrays import index_in, pair_neighbours, split_into_batches
+from splitbrain.core.columns import Integers, expand_ranges
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 
@@ -230,13 +230,9 @@ class _Search:
         is_update = index_in(self.code_by_slot, code) >= 0  # the reader also appended to the key
         updates = self.first_reads[is_update]
 
-        # Two reads of a key saw the same version if they have the same length. Sorting by key and
-        # then by length makes them neighbours.
-        updates = updates[order_by((reads.txn[updates], before[updates], reads.key[updates]))]
-        is_same_version = (np.diff(reads.key[updates]) == 0) & (np.diff(before[updates]) == 0)
-        for index in np.flatnonzero(is_same_version)[:MAX_ANOMALIES].tolist():
-            first = int(updates[index])
-            second = int(updates[index + 1])
+        # Two reads of a key saw the same version if they have the same length.
+        earlier, later = pair_neighbours(reads.key[updates], before[updates], by=reads.txn[updates])
+        for first, second in updates[np.stack([earlier, later], 1)[:MAX_ANOMALIES]].tolist():
             _, key, value = self.accesses.get_read(first)
             yield self._describe(
                 "lost-update",
@@ -313,7 +309,7 @@ class _Search:
             # The partners of a read are all reads of its transaction, which are a slice of `reads`.
             first_partner = np.searchsorted(txn[reads], txn[seeing_read])
             partners = np.searchsorted(txn[reads], txn[seeing_read], side="right") - first_partner
-            for batch in _split_into_batches(partners):
+            for batch in split_into_batches(partners, PAIRS_AT_ONCE):
                 index = np.repeat(np.arange(batch.start, batch.stop), partners[batch])
                 other_read = reads[expand_ranges(first_partner[batch], partners[batch])]
                 yield _ReadPairs(seeing_read[index], position[index], writer[index], other_read)
@@ -350,17 +346,6 @@ class _Search:
         if position is not None:
             values["key"], values["element"] = _element(self.accesses, self.order, int(position))
         return build_anomaly(self.accesses.history, name, text, txns, **values)
-
-
-def _split_into_batches(pair_counts: Integers) -> Iterator[slice]:
-    """Yield consecutive slices whose counts add up to about `PAIRS_AT_ONCE`."""
-    totals = np.cumsum(pair_counts)
-    begin = 0
-    while begin < len(pair_counts):
-        pairs_done = int(totals[begin]) - int(pair_counts[begin])
-        end = min(int(np.searchsorted(totals, pairs_done + PAIRS_AT_ONCE)) + 1, len(pair_counts))
-        yield slice(begin, end)
-        begin = end
 
 
 def _summarize_appended_keys(accesses: Accesses) -> Integers:

@@ -41,7 +41,7 @@ from splitbrain.checkers.transactions.cycles import (
 from splitbrain.checkers.transactions.dependencies import encode_write_proof
 from splitbrain.checkers.transactions.levels import build_anomaly
 from splitbrain.checkers.transactions.versions import index_by_code, number_pairs
-from splitbrain.core.arrays import index_in, invert_order
+from splitbrain.core.arrays import index_in, invert_order, mark_last
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, order_by
 from splitbrain.core.verdict import Anomaly
 
@@ -266,11 +266,7 @@ class Registers:
     def is_last_write(self) -> Booleans:
         """By index in `Accesses.appends`, whether its transaction did not write the key again."""
         writes = self.accesses.appends
-        code = self._encode(writes.txn, writes.key)
-        order = np.argsort(code, kind="stable")
-        is_last_write = np.ones(len(code), np.bool_)
-        is_last_write[order[:-1]] = np.diff(code[order]) != 0
-        return is_last_write
+        return mark_last(writes.txn, writes.key)
 
     @property
     def consecutive_writes(self) -> Integers:

@@ -28,6 +28,7 @@ from splitbrain.checkers.transactions.serial_order import (
     Steps,
     split_by_group,
 )
+from splitbrain.core.arrays import pair_neighbours
 from splitbrain.core.columns import Integers, order_by
 from splitbrain.core.history import OPEN
 from splitbrain.core.verdict import Anomaly
@@ -367,10 +368,8 @@ class OrderSearch:
         if order.are_snapshots:
             pairs.append((step.start[txns], step.end[txns]))
         if order.kept == "process":
-            process = self._registers.accesses.history.process
-            rows = txns[np.argsort(process[txns], kind="stable")]
-            with_next = np.flatnonzero(np.diff(process[rows]) == 0)
-            pairs.append((step.end[rows[with_next]], step.start[rows[with_next + 1]]))
+            earlier, later = pair_neighbours(self._registers.accesses.history.process[txns])
+            pairs.append((step.end[txns[earlier]], step.start[txns[later]]))
 
         earlier_step, later_step = map(np.concatenate, zip(*pairs, strict=True))
         return earlier_step, later_step

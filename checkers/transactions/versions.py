@@ -9,14 +9,13 @@ For example, if the longest reads of the keys 0 and 1 are [a, b] and [c], then `
 index in `Accesses.reads`, and returned the slice (`begin`, `length`) of `reads.elements`.
 """
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import numpy as np
 
 from splitbrain.checkers.transactions.accesses import Accesses, Appends, Reads
-from splitbrain.core.arrays import find_group_starts
+from splitbrain.core.arrays import fill_forward, find_group_starts, split_into_batches
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, lengths_to_offsets, order_by
 
 BLOCK = 1 << 16
@@ -165,7 +164,7 @@ def _find_conflicting_reads(accesses: Accesses, start: Integers, element: Intege
     """Return the reads that are not a prefix of their key's order."""
     reads = accesses.reads
     is_conflicting = np.zeros(len(reads.length), np.bool_)
-    for batch in _split_into_batches(reads.length):
+    for batch in split_into_batches(reads.length, BLOCK):
         begin = reads.begin[batch]
         length = reads.length[batch]
 
@@ -178,18 +177,6 @@ def _find_conflicting_reads(accesses: Accesses, start: Integers, element: Intege
             read_by_item = np.repeat(np.arange(batch.start, batch.stop), length)
             is_conflicting[read_by_item[differs]] = True
     return np.flatnonzero(is_conflicting)
-
-
-def _split_into_batches(lengths: Integers) -> Iterator[slice]:
-    """Yield slices of reads that have up to `BLOCK` elements in all, or a single longer read."""
-    totals = np.cumsum(lengths)
-    begin = 0
-    elements_done = 0
-    while begin < len(lengths):
-        end = max(int(np.searchsorted(totals, elements_done + BLOCK, side="right")), begin + 1)
-        yield slice(begin, end)
-        begin = end
-        elements_done = int(totals[end - 1])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -290,11 +277,7 @@ def _find_own_appends(reads: Reads, appends: Appends) -> _OwnAppends:
     starts_group = find_group_starts(txn, key)
     is_append = order < append_count
     appends_so_far = np.cumsum(is_append)
-    # The count never decreases, so a running maximum copies it from the start of each group to the
-    # rest of that group.
-    appends_before_group = np.maximum.accumulate(
-        np.where(starts_group, appends_so_far - is_append, 0)
-    )
+    appends_before_group = fill_forward(appends_so_far - is_append, starts_group)
 
     begin = np.empty(len(reads.txn), np.int64)
     length = np.empty(len(reads.txn), np.int64)

@@ -1,8 +1,10 @@
 """Operations on arrays of integers that numpy has no single call for."""
 
+from collections.abc import Iterator
+
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers
+from splitbrain.core.columns import Booleans, Integers, order_by
 
 
 def invert_order(order: Integers) -> Integers:
@@ -32,6 +34,38 @@ def find_group_starts(major: Integers, minor: Integers) -> Booleans:
     is_start = np.ones(len(major), np.bool_)
     is_start[1:] = (major[1:] != major[:-1]) | (minor[1:] != minor[:-1])
     return is_start
+
+
+def pair_neighbours(*group: Integers, by: Integers | None = None) -> tuple[Integers, Integers]:
+    """Return the index of each item that is not the last of its group, and that of the next one.
+
+    For example, the single column [7, 5, 7, 7] gives [0, 2] and [2, 3].
+
+    group: columns in which the items of a group agree. The pairs are sorted by them.
+    by: the order within a group, if it is not that of the indexes.
+    """
+    order = order_by(group[::-1] if by is None else (by, *group[::-1]))
+    is_same = np.all([np.diff(column[order]) == 0 for column in group], axis=0)
+    return order[:-1][is_same], order[1:][is_same]
+
+
+def mark_last(*group: Integers, by: Integers | None = None) -> Booleans:
+    """Return which items are the last of their group. Arguments: as in `pair_neighbours`."""
+    is_last = np.ones(len(group[0]), np.bool_)
+    is_last[pair_neighbours(*group, by=by)[0]] = False
+    return is_last
+
+
+def split_into_batches(sizes: Integers, limit: int) -> Iterator[slice]:
+    """Yield slices of items whose sizes add up to at most `limit`, or of a single larger item."""
+    totals = np.cumsum(sizes)
+    begin = 0
+    done = 0
+    while begin < len(sizes):
+        end = max(int(np.searchsorted(totals, done + limit, side="right")), begin + 1)
+        yield slice(begin, end)
+        begin = end
+        done = int(totals[end - 1])
 
 
 def split_by_label(items: Integers, labels: Integers) -> list[Integers]:

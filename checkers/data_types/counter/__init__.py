@@ -50,7 +50,8 @@ from splitbrain.checkers.shared.findings import (
 from splitbrain.checkers.shared.numbers import parse_number
 from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.checkers.shared.shapes import NUMBER, Shape
-from splitbrain.core.columns import Booleans, IntegerColumn, Integers, order_by
+from splitbrain.core.arrays import mark_last, pair_neighbours
+from splitbrain.core.columns import Booleans, IntegerColumn, Integers
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
@@ -262,16 +263,14 @@ def _find_repeated_counts(
     if int(count.min()) < start or int(count.max()) > start + int(changes.amount.sum()):
         return []
 
-    # Sort by key and then by count, so that repeated counts become neighbours.
-    order = order_by((rows, count, key))
-    repeated = np.flatnonzero((np.diff(key[order]) == 0) & (np.diff(count[order]) == 0))
+    earlier, later = pair_neighbours(key, count)
 
     def describe(at: int) -> Description:
-        pair = [history[int(row)] for row in rows[order[at : at + 2]]]
+        pair = [history[int(rows[earlier[at]])], history[int(rows[later[at]])]]
         first, second = map(Phrases().name, pair)
         return f"{first} and {second} both returned the count {pair[0].result}", pair
 
-    return [Violations("lost-update", repeated, describe)] if len(repeated) else []
+    return [Violations("lost-update", range(len(earlier)), describe)] if len(earlier) else []
 
 
 def _explain_unchecked_counters(history: History, counters: Tally) -> Sequence[str]:
@@ -319,7 +318,7 @@ def _are_last(
     is_after_changes = reads.begun > last_change_end[reads.key]
     if is_marked_final is not None:
         return is_marked_final[reads.row] & is_after_changes
-    return _are_last_of_reader(counters, history.session[reads.row]) & is_after_changes
+    return mark_last(reads.key, history.session[reads.row], by=reads.begun) & is_after_changes
 
 
 def _are_superseded(evidence: Evidence, history: History, counters: Tally) -> Booleans:
@@ -331,17 +330,7 @@ def _are_superseded(evidence: Evidence, history: History, counters: Tally) -> Bo
     reads = counters.reads
     if FinalRecord.from_facts(evidence.facts).last_reads_ns is None:
         return np.zeros(len(reads.row), np.bool_)
-    return ~_are_last_of_reader(counters, history.node.items[reads.row].astype(np.int64))
-
-
-def _are_last_of_reader(counters: Tally, reader: Integers) -> Booleans:
-    """Return each reader's last read of each counter. reader: by read, its session or node."""
-    reads = counters.reads
-    # Sort by key, reader and start. A read is the last if the next has another key or reader.
-    order = order_by((reads.begun, reader, reads.key))
-    is_last = np.ones(len(order), np.bool_)
-    is_last[order[:-1]] = (np.diff(reader[order]) != 0) | (np.diff(reads.key[order]) != 0)
-    return is_last
+    return ~mark_last(reads.key, history.node.items[reads.row].astype(np.int64), by=reads.begun)
 
 
 def _are_volatile(history: History, persisted: Sequence[Value] | None) -> Booleans:

@@ -25,8 +25,8 @@ import numpy as np
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.registers.causal_order.graphs import label_components
-from splitbrain.core.arrays import fill_forward, index_in
-from splitbrain.core.columns import Integers, order_by
+from splitbrain.core.arrays import fill_forward, index_in, pair_neighbours
+from splitbrain.core.columns import Integers
 
 CYCLE_NAMES = ("G1c", "G1c-realtime")
 """The anomaly names for a cycle without real-time edges, and for a cycle that needs them."""
@@ -88,16 +88,11 @@ class Transactions:
     def _nonmonotonic_sends(self) -> Iterator[Violation]:
         """Yield consecutive sends of one transaction to one log whose offsets decrease."""
         sent = self.record.sent
-        order = order_by((sent.row, self.record.key[sent.row]))  # by log, then by row
-        row = sent.row[order]
-        offset = sent.offset[order]
-        is_same_log = np.diff(self.record.key[row]) == 0
-        is_same_transaction = np.diff(self.first_row[row]) == 0
-        decreases = offset[1:] < offset[:-1]
-        for at in np.flatnonzero(is_same_log & is_same_transaction & decreases).tolist():
-            rows = (int(row[at]), int(row[at + 1]))
-            offsets = (int(offset[at]), int(offset[at + 1]))
-            yield Violation("int-nonmonotonic-send", rows, offsets)
+        earlier, later = pair_neighbours(self.record.key[sent.row], self.first_row[sent.row])
+        for at in np.flatnonzero(sent.offset[later] < sent.offset[earlier]).tolist():
+            pair = [earlier[at], later[at]]
+            rows = tuple(sent.row[pair].tolist())
+            yield Violation("int-nonmonotonic-send", rows, tuple(sent.offset[pair].tolist()))
 
     def _find_deliveries(self, sends: Integers) -> tuple[Integers, Integers]:
         """Return pairs of a send and a poll that certainly returned its value.

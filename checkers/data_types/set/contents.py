@@ -22,6 +22,7 @@ import numpy as np
 from splitbrain.checkers.shared.numbering import compact_integers, number_values
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.positions import KeyWindows
+from splitbrain.core.arrays import pair_neighbours
 from splitbrain.core.columns import (
     Booleans,
     Column,
@@ -391,11 +392,9 @@ def _index_reads(
 
     # Some read is wrong. Drop the items without a member, and repetitions within one read.
     read_by_item = np.repeat(np.arange(len(offsets) - 1), np.diff(offsets))
-    # Sorted by read and member, a repetition directly follows an equal item.
-    order = np.lexsort((members, read_by_item))
+    _, repetitions = pair_neighbours(read_by_item, members.astype(np.int64))
     is_kept = members >= 0
-    is_repeated = (np.diff(members[order]) == 0) & (np.diff(read_by_item[order]) == 0)
-    is_kept[order[1:][is_repeated]] = False
+    is_kept[repetitions] = False
     kept_offsets = np.searchsorted(read_by_item[is_kept], np.arange(len(offsets)))
 
     def locate(is_wanted: Booleans) -> Items:

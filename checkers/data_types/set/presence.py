@@ -31,7 +31,12 @@ import numpy as np
 
 from splitbrain.checkers.data_types.set.contents import Contents, ReadResults
 from splitbrain.checkers.shared.positions import Columns
-from splitbrain.core.arrays import compute_suffix_minima, find_group_starts, invert_order
+from splitbrain.core.arrays import (
+    compute_suffix_minima,
+    find_group_starts,
+    invert_order,
+    split_into_batches,
+)
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, order_by
 
 _PAIRS_AT_ONCE = 10_000_000
@@ -434,8 +439,7 @@ def _count_enclosing_reads(begun: Integers, ended: Integers, spans: Spans) -> In
     span_count = np.searchsorted(spans.begin[by_begin], ended) - first_span
 
     enclosing = np.zeros(len(by_begin), np.int64)
-    batch_count = 1 + int(span_count.sum()) // _PAIRS_AT_ONCE
-    for reads in np.array_split(np.arange(len(begun)), batch_count):
+    for reads in split_into_batches(span_count, _PAIRS_AT_ONCE):
         span = by_begin[expand_ranges(first_span[reads], span_count[reads])]
         is_enclosed = spans.end[span] <= np.repeat(ended[reads], span_count[reads])
         enclosing += np.bincount(span[is_enclosed], minlength=len(enclosing))

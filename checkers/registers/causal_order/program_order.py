@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from splitbrain.core.arrays import mark_last
 from splitbrain.core.columns import Booleans, Integers
 
 WIDE = 64
@@ -77,10 +78,7 @@ def build_program(session: Integers, unknown: Booleans) -> Program:
     by_session = np.argsort(session, kind="stable")
     sorted_session = session[by_session]
 
-    # An entry ends its session if the next one in `by_session` belongs to another.
-    ends_session = np.ones(count, np.bool_)
-    ends_session[by_session[:-1]] = sorted_session[1:] != sorted_session[:-1]
-    detached = unknown & ~ends_session
+    detached = unknown & ~mark_last(session)
 
     # The position of an entry is the number of attached entries before it in its session. Count
     # them across all sessions, and subtract the count at the session's first entry.

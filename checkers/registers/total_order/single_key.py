@@ -36,6 +36,7 @@ from splitbrain.checkers.registers.causal_order.reads_from import (
 from splitbrain.checkers.registers.register_checker import RegisterHistory
 from splitbrain.checkers.shared.findings import PROOFS_SHOWN, AnomalyCollector
 from splitbrain.checkers.shared.positions import Columns
+from splitbrain.core.arrays import pair_neighbours
 from splitbrain.core.columns import Integers
 from splitbrain.core.verdict import Anomaly
 
@@ -211,15 +212,12 @@ def _add_lost_updates(case: RegisterHistory, findings: AnomalyCollector) -> bool
     updates = np.flatnonzero(accesses.writes & accesses.reads)
     source = accesses.source[updates]
 
-    # Give the initial value of each key its own negative number. Sorting then makes neighbours of
-    # the compare-and-sets that took the same value.
+    # Give the initial value of each key its own negative number.
     taken = np.where(source >= 0, source, -1 - accesses.key[updates])
-    order = np.argsort(taken, kind="stable")
-    same_as_next = np.flatnonzero(taken[order][1:] == taken[order][:-1])
+    earlier, later = pair_neighbours(taken)
 
     anomalies = []
-    for index in same_as_next[:PROOFS_SHOWN].tolist():
-        first, second = updates[order[index : index + 2]].tolist()
+    for first, second in updates[np.stack([earlier, later], 1)[:PROOFS_SHOWN]].tolist():
         setter = int(accesses.source[first])
         anomalies.append(
             case.anomaly(
@@ -229,7 +227,7 @@ def _add_lost_updates(case: RegisterHistory, findings: AnomalyCollector) -> bool
                 [first, second, *([setter] if setter >= 0 else [])],
             )
         )
-    findings.extend(anomalies, len(same_as_next))
+    findings.extend(anomalies, len(earlier))
     return bool(anomalies)
 
 

@@ -7,7 +7,8 @@ would look like a second holder of the lock.
 import numpy as np
 
 from splitbrain.checkers.shared.numbering import mask_equal, number_column
-from splitbrain.core.columns import Booleans, Column, Integers, mark_present_rows
+from splitbrain.core.arrays import pair_neighbours
+from splitbrain.core.columns import Booleans, Column, mark_present_rows
 from splitbrain.core.history import History
 from splitbrain.formats.checking.column_edits import mark_refused
 
@@ -39,17 +40,7 @@ def _select_tokenless_acquires(history: History, results: Column) -> Booleans:
 
     is_release = history.is_f("release") & history.took_effect & ~mask_equal(results, False)
     declined: Booleans = acquired & ~has_token
-    declined[_find_predecessors(history, is_release)] = False
-    return declined
-
-
-def _find_predecessors(history: History, selected: Booleans) -> Integers:
-    """Return the rows that come just before selected ones, in the same session and on its key."""
     key, _ = number_column(history.key)
-    # Sort by session, then by key, then by time.
-    rows = np.lexsort((history.invoke_index, key, history.session))
-    earlier = rows[:-1]
-    later = rows[1:]
-    is_next = (history.session[earlier] == history.session[later]) & (key[earlier] == key[later])
-    predecessors: Integers = earlier[is_next & selected[later]]
-    return predecessors
+    earlier, later = pair_neighbours(history.session, key, by=history.invoke_index)
+    declined[earlier[is_release[later]]] = False
+    return declined

@@ -18,7 +18,8 @@ import numpy as np
 
 from splitbrain.checkers.shared.final_reads import FACT as FINAL_READS_FACT
 from splitbrain.checkers.shared.numbering import number_column
-from splitbrain.core.columns import Booleans, order_by
+from splitbrain.core.arrays import mark_last
+from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import UsageError
 from splitbrain.core.history import History
 from splitbrain.engine.verdicts.selection import select_by_json
@@ -99,7 +100,8 @@ def read_marks_from_sibling_edn(file: Path, history: History) -> Booleans | None
 def last_reads(history: History) -> Booleans:
     """Return the reads that are a session's last operation on a key, and follow all changes."""
     is_read = history.is_f("read")
-    is_last = _select_last_of_session_and_key(history)
+    key, _ = number_column(history.key)
+    is_last = mark_last(key, history.session, by=history.invoke_index)
 
     # The journal index at which the last change began or, if it succeeded, ended.
     last_change = max(
@@ -108,17 +110,6 @@ def last_reads(history: History) -> Booleans:
     )
     is_final: Booleans = is_last & is_read & (history.invoke_index > last_change)
     return is_final
-
-
-def _select_last_of_session_and_key(history: History) -> Booleans:
-    """Return each session's last operation on each key."""
-    key, _ = number_column(history.key)
-    # Sort by key, then by session, then by time.
-    rows = order_by((history.invoke_index, history.session, key))
-    has_successor = (np.diff(history.session[rows]) == 0) & (np.diff(key[rows]) == 0)
-    is_last = np.ones(len(history), np.bool_)
-    is_last[rows[:-1]] = ~has_successor
-    return is_last
 
 
 def ends_with_reads(history: History) -> bool:
