@@ -292,7 +292,8 @@ def _find_impossible_sums(counters: Tally, is_selected: Booleans) -> Integers:
     selected_reads = np.flatnonzero(is_selected)
     keys = np.unique(counters.reads.key[selected_reads])
     changes = counters.changes.take(np.isin(counters.changes.key, keys))
-    return selected_reads[are_impossible_sums(counters.reads.take(selected_reads), changes)]
+    reads = counters.reads.take(selected_reads)
+    return selected_reads[are_impossible_sums(reads, changes, counters.windows)]
 
 
 def _are_last(

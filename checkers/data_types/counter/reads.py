@@ -31,6 +31,7 @@ from heapq import heappop, heappush, heappushpop
 import numpy as np
 
 from splitbrain.checkers.data_types.counter.tally import Changes, Reads, Tally
+from splitbrain.checkers.shared.positions import KeyWindows
 from splitbrain.core.arrays import accumulate_maximum, compute_suffix_minima
 from splitbrain.core.columns import Booleans, Integers
 
@@ -188,7 +189,7 @@ def _find_prefix_maxima(values: Integers, reads: Integers) -> tuple[Integers, In
     return np.append(-1, maximum), np.append(NO_EARLIER_READ, reads[index_of_maximum])
 
 
-def are_impossible_sums(reads: Reads, changes: Changes) -> Booleans:
+def are_impossible_sums(reads: Reads, changes: Changes, windows: KeyWindows) -> Booleans:
     """Return which reads have a value that no combination of the changes adds up to.
 
     A change is *certain* for a read if it had succeeded before the read began. It is *uncertain* if
@@ -201,9 +202,13 @@ def are_impossible_sums(reads: Reads, changes: Changes) -> Booleans:
     is_impossible |= _are_not_multiples(reads, changes)
 
     # What the certain changes do not explain must be the sum of some uncertain ones.
-    certain_count, certain_sum = _add_up_certain_changes(reads, changes)
-    uncertain_count = _count_possible_changes(reads, changes) - certain_count
-    remainder = reads.value - certain_sum
+    start = windows.first(reads.key)
+    ones = np.ones(len(changes.row), np.int64)
+    possible_count = _Sums.of(ones > 0, changes.begun, ones).between(start, reads.ended)
+    certain_count = _Sums.of(changes.took_effect, changes.ended, ones).between(start, reads.begun)
+    uncertain_count = possible_count - certain_count
+    certain_sums = _Sums.of(changes.took_effect, changes.ended, changes.amount)
+    remainder = reads.value - certain_sums.between(start, reads.begun)
     candidates = np.flatnonzero(
         ~is_impossible & (remainder != 0) & (uncertain_count <= MAX_UNCERTAIN_CHANGES)
     )
@@ -220,23 +225,6 @@ def _are_not_multiples(reads: Reads, changes: Changes) -> Booleans:
     divisor[divisor == 0] = 1
     has_remainder: Booleans = reads.value % divisor[reads.key] != 0
     return has_remainder
-
-
-def _add_up_certain_changes(reads: Reads, changes: Changes) -> tuple[Integers, Integers]:
-    """Return by read the count and the sum of its key's changes that had succeeded before it."""
-    by_end = np.flatnonzero(changes.took_effect)
-    by_end = by_end[np.argsort(changes.ended[by_end], kind="stable")]
-    # Sorting by moment also sorts by key, so a read's certain changes are `by_end[begin:end]`.
-    begin = np.searchsorted(np.sort(changes.key[by_end]), reads.key)
-    end = np.searchsorted(changes.ended[by_end], reads.begun)
-    sums = np.append(0, np.cumsum(changes.amount[by_end]))
-    return end - begin, sums[end] - sums[begin]
-
-
-def _count_possible_changes(reads: Reads, changes: Changes) -> Integers:
-    """Return by read how many changes of its key had begun when it ended."""
-    of_earlier_keys = np.searchsorted(np.sort(changes.key), reads.key)
-    return np.searchsorted(np.sort(changes.begun), reads.ended) - of_earlier_keys
 
 
 def _uncertain_amounts(
