@@ -15,7 +15,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, chain
-from operator import attrgetter
+from operator import itemgetter
 from typing import Literal
 
 from splitbrain.checkers.protocols.raft_traces.hashes import FirstHashes, Proofs
@@ -75,14 +75,8 @@ class _AgreedLog:
         return self.proofs.request((self.event, _ANY_TERM, index))
 
 
-@dataclass(slots=True)
-class Commit:
-    """A node's record that, in `term`, the log was committed up to `index`."""
-
-    term: int
-    index: int
-    hash: str
-    record: Record
+Commit = Record
+"""A node's record that, in its `term`, the log was committed up to an `index` with some `hash`."""
 
 
 def highest_commits(traces: Iterable[Reading]) -> Sequence[Commit]:
@@ -92,9 +86,7 @@ def highest_commits(traces: Iterable[Reading]) -> Sequence[Commit]:
         for term, record in trace.highest_commits.items():
             if record["index"] > highest.setdefault(term, record)["index"]:
                 highest[term] = record
-    return [
-        Commit(term, record["index"], record["hash"], record) for term, record in highest.items()
-    ]
+    return list(highest.values())
 
 
 def all_commits(traces: Iterable[Reading]) -> Sequence[Commit] | None:
@@ -110,15 +102,15 @@ def all_commits(traces: Iterable[Reading]) -> Sequence[Commit] | None:
             continue
         term = step.get("term")
         key = (step["index"], step["hash"])
-        if type(term) is int and (key not in earliest or term < earliest[key].term):
-            earliest[key] = Commit(term, step["index"], step["hash"], step)
+        if type(term) is int and (key not in earliest or term < earliest[key]["term"]):
+            earliest[key] = step
         if len(earliest) > COMMITS_LIMIT:
             return None
     return list(earliest.values())
 
 
 def _choose_higher(earlier: Commit, later: Commit) -> Commit:
-    return later if later.index > earlier.index else earlier
+    return later if later["index"] > earlier["index"] else earlier
 
 
 class Commits:
@@ -131,7 +123,7 @@ class Commits:
     def __init__(
         self, known: Iterable[Commit] = (), proofs: Proofs | None = None, *, consistent: bool = True
     ) -> None:
-        self.known = sorted(known, key=attrgetter("term", "index", "hash"))
+        self.known = sorted(known, key=itemgetter("term", "index", "hash"))
         self.consistent = consistent
         proofs = proofs or Proofs()
         self._committed = _AgreedLog("commit", proofs)
@@ -139,7 +131,7 @@ class Commits:
         self._first_snapshots: dict[int, tuple[str, Record]] = {}
         """By index, the digest of the state in the first snapshot there, and its record."""
 
-        self._known_terms = [commit.term for commit in self.known]
+        self._known_terms = [commit["term"] for commit in self.known]
         self._highest_so_far = list(accumulate(self.known, _choose_higher))
         """Item n is the commit with the highest index among the first n + 1 of `known`."""
 

@@ -357,27 +357,27 @@ class Replica:
         for commit in self.commits.below(record["term"]):
             if not self._lacks_commit(record, commit):
                 continue
-            index = commit.index
+            index = commit["index"]
             lacks = "ends before it" if index > last else "has another entry there"
             self.findings.report(
                 "leader-incomplete",
                 f"{self.node} became leader of term {record['term']} without the entry {index}, "
-                f"which {commit.record.get('node')} had committed in term {commit.term}: its log "
+                f"which {commit.get('node')} had committed in term {commit['term']}: its log "
                 f"{lacks}, and a leader has every entry that was committed",
-                (commit.record, record, self.log.record_at(index)),
+                (commit, record, self.log.record_at(index)),
                 index,
             )
             return
 
     def _lacks_commit(self, lead: Record, commit: Commit) -> bool:
         """Return whether a new leader's log is known to lack a committed entry."""
-        if commit.index > lead["last_index"]:
+        if commit["index"] > lead["last_index"]:
             leader_hash: str | None = _NO_ENTRY
-        elif commit.index == lead["last_index"] and isinstance(lead.get("hash"), str):
+        elif commit["index"] == lead["last_index"] and isinstance(lead.get("hash"), str):
             leader_hash = lead["hash"]
         else:
-            leader_hash = self.log.hash_at(commit.index)
-        return leader_hash is not None and leader_hash != commit.hash
+            leader_hash = self.log.hash_at(commit["index"])
+        return leader_hash is not None and leader_hash != commit["hash"]
 
     def _on_step_down(self, record: Record) -> None:
         self.lead_record = None
