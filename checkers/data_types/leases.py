@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from splitbrain.checkers.shared.checker import HistoryChecker, UnsupportedHistoryError
 from splitbrain.checkers.shared.findings import AnomalyCollector, final_phase, has_settled
+from splitbrain.checkers.shared.observations import precedes
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
@@ -99,7 +100,7 @@ def _report_early_expiry(
 ) -> None:
     """Report the items that a read lacks although their leases lasted throughout it."""
     for (key, item), lease in active.items():
-        is_within_lease = _precedes(lease, read) and (read.end_ns or 0) < _earliest_expiry_ns(lease)
+        is_within_lease = precedes(lease, read) and (read.end_ns or 0) < _earliest_expiry_ns(lease)
         if is_within_lease and key == canonical(read.key) and (key, item) not in items:
             text = f"{Phrases().name(read)} lacks item {item}, whose lease had not expired"
             findings.add("early-expiry", text, operations=(lease, read))
@@ -114,7 +115,7 @@ def _report_revoked_items(
     """Report the items that a read has although their leases were revoked before it."""
     for key, item in sorted(items & leases.keys()):
         lease = leases[key, item]
-        if lease.result is None and _precedes(lease, read):
+        if lease.result is None and precedes(lease, read):
             text = f"{Phrases().name(read)} has item {item}, whose lease had been revoked"
             findings.add("outlived-lease", text, operations=(lease, read))
 
@@ -140,7 +141,3 @@ def _earliest_expiry_ns(lease: Operation) -> float:
     """
     lasts_s = lease.result if isinstance(lease.result, int | float) else 0
     return lease.start_ns + lasts_s * _CLOCK_SHARE * 1e9
-
-
-def _precedes(first: Operation, second: Operation) -> bool:
-    return first.complete_index is not None and first.complete_index < second.invoke_index

@@ -9,12 +9,12 @@ holds lists, whose lengths are the differences of its `offsets`. A `CodedColumn`
 makes of any column, holds indexes into a `dictionary` of JSON texts, with -1 for null.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbering import number_column
+from splitbrain.checkers.shared.numbering import list_distinct_texts, number_column, select_by_json
 from splitbrain.checkers.shared.observations import split_cas_argument
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.columns import (
@@ -166,15 +166,7 @@ def _find_malformed_cas(history: History) -> Integers:
     if isinstance(column, RaggedColumn) and column.present.all():
         malformed: Integers = rows[np.diff(column.offsets) != 2]
         return malformed
-    return rows[~_mask_values(column, _is_pair)]
-
-
-def _mask_values(column: Column, accepts: Callable[[str], bool]) -> Booleans:
-    """Return which rows have a value, other than null, whose JSON text is accepted."""
-    coded = column.codes()
-
-    # Null has the code -1, which selects the extra False at the end.
-    return np.array([*map(accepts, coded.dictionary), False], np.bool_)[coded.items]
+    return rows[~select_by_json(column, _is_pair)]
 
 
 def _is_pair(text: str) -> bool:
@@ -197,7 +189,7 @@ def _holds_list(column: Column) -> Booleans:
     if isinstance(column, RaggedColumn):
         is_filled: Booleans = column.present & (np.diff(column.offsets) > 0)
         return is_filled
-    return _mask_values(column, lambda text: text.startswith("[") and text != "[]")
+    return select_by_json(column, lambda text: text.startswith("[") and text != "[]")
 
 
 def _find_set_reads(
@@ -224,7 +216,7 @@ def _find_set_reads(
     for key, reads in group_rows_by_key(suspect_reads, keys).items():
         if key not in writes_by_key:
             continue
-        written = _collect_texts(history.argument.take(writes_by_key[key]))
+        written = {*list_distinct_texts(history.argument.take(writes_by_key[key]))}
         for row in reads[:_MAX_READS_EXAMINED].tolist():
             elements = history.result.value(row)
             if not isinstance(elements, list) or len(elements) < 2:
@@ -233,12 +225,6 @@ def _find_set_reads(
                 set_reads.append(row)
                 break
     return np.array(set_reads, np.int64)
-
-
-def _collect_texts(column: Column) -> set[str]:
-    """Return the JSON texts of the values in a column, except null."""
-    coded = column.codes()
-    return {coded.dictionary[code] for code in set(coded.items.tolist()) if code >= 0}
 
 
 def group_rows_by_key(rows: Integers, keys: Integers) -> dict[int, Integers]:

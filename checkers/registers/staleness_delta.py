@@ -13,6 +13,7 @@ value must have become present: the first end among its write and its reads.
 `Spans.pack` packs a key and a time into one integer, so that one sorted array serves all keys.
 """
 
+from bisect import bisect_left
 from dataclasses import dataclass
 
 import numpy as np
@@ -116,15 +117,8 @@ class Zones:
 
         A larger delta only removes conflicts, so a binary search finds the smallest.
         """
-        low = 0
-        high = int(self.last_read_start.max(initial=0)) + 1
-        while low < high:
-            middle = (low + high) // 2
-            if self.find_conflict(middle) is None:
-                high = middle
-            else:
-                low = middle + 1
-        return low
+        deltas = range(int(self.last_read_start.max(initial=0)) + 1)
+        return bisect_left(deltas, True, key=lambda delta: self.find_conflict(delta) is None)
 
     def to_ms(self, delta: int) -> float:
         return delta * self.tick_ns / 1e6

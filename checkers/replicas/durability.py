@@ -47,6 +47,7 @@ from splitbrain.checkers.replicas.replica_evidence import (
 from splitbrain.checkers.replicas.trace import Acked
 from splitbrain.checkers.shared.checker import DataclassChecker
 from splitbrain.checkers.shared.findings import AnomalyCollector, unsettled_reason
+from splitbrain.checkers.shared.observations import precedes
 from splitbrain.core.evidence import Evidence, Need
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
@@ -370,8 +371,7 @@ class _WriteAudit:
 
 def _had_ended(first: Operation, second: Operation) -> bool:
     """Return whether the first operation had succeeded before the second one began."""
-    ended = first.complete_index
-    return first.outcome is Outcome.OK and ended is not None and ended < second.invoke_index
+    return first.outcome is Outcome.OK and precedes(first, second)
 
 
 def _describe_wrong_winner(node: str, write: Acked, survivor: Version) -> str:

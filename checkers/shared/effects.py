@@ -13,9 +13,9 @@ the compare-and-set with it, since that saw 1, and then the read, since that saw
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from math import inf
 
-from splitbrain.core.operation import Operation, Outcome
+from splitbrain.checkers.shared.observations import get_end_index, is_match
+from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value, canonical
 
 KeyValue = tuple[str, str]
@@ -79,7 +79,7 @@ class Effects:
             self._index_write(number, (key, canonical(operation.argument)))
         elif operation.f == "cas":
             expected, new = _split_cas_argument(operation)
-            if _may_have_applied(operation):
+            if is_match(operation):
                 self._index_write(number, (key, canonical(new)))
             else:
                 self._unapplied_cas[key].append((number, canonical(expected)))
@@ -165,10 +165,7 @@ class Effects:
         return self._readers[written] + unapplied
 
     def _can_see(self, reader: int, writer: Operation) -> bool:
-        if not self._is_timely:
-            return True
-        ended = self.operations[reader].complete_index
-        return (inf if ended is None else ended) > writer.invoke_index
+        return not self._is_timely or get_end_index(self.operations[reader]) > writer.invoke_index
 
 
 def _list_seen_values(operation: Operation) -> Iterator[Value]:
@@ -177,7 +174,7 @@ def _list_seen_values(operation: Operation) -> Iterator[Value]:
         # A poll returns pairs of [offset, value].
         yield from (pair[-1] for pair in operation.result if isinstance(pair, list) and pair)
         return
-    if operation.f == "cas" and _may_have_applied(operation):
+    if operation.f == "cas" and is_match(operation):
         seen, _ = _split_cas_argument(operation)
     elif operation.f in _READS and operation.took_effect:
         seen = operation.result
@@ -186,10 +183,6 @@ def _list_seen_values(operation: Operation) -> Iterator[Value]:
     yield seen
     if isinstance(seen, list):
         yield from seen
-
-
-def _may_have_applied(operation: Operation) -> bool:
-    return operation.applied or operation.outcome is not Outcome.OK
 
 
 def _split_cas_argument(operation: Operation) -> tuple[Value, Value]:

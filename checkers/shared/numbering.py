@@ -15,7 +15,7 @@ or `_NULL_CODE`, so the codes of different columns cannot be compared.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -407,3 +407,17 @@ def _find_code(column: CodedColumn, value: Value) -> int:
         return _NULL_CODE
     text = canonical(value)
     return column.dictionary.index(text) if text in column.dictionary else len(column.dictionary)
+
+
+def list_distinct_texts(column: Column) -> list[str]:
+    """Return the JSON text of each value that a column has, except null."""
+    coded = column.codes()
+    return [coded.dictionary[code] for code in np.unique(coded.items).tolist() if code >= 0]
+
+
+def select_by_json(column: Column, test: Callable[[str], object]) -> Booleans:
+    """Return which rows have a value whose JSON passes a test. A missing value never does."""
+    values = column.codes()
+    passes_by_code = [bool(test(text)) for text in values.dictionary]
+    # A missing value has the code -1, which selects the appended False.
+    return np.array([*passes_by_code, False])[values.items]

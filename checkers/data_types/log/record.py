@@ -19,7 +19,12 @@ from typing import cast
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbering import compact_integers, index_distinct, number_values
+from splitbrain.checkers.shared.numbering import (
+    compact_integers,
+    index_distinct,
+    list_distinct_texts,
+    number_values,
+)
 from splitbrain.checkers.shared.numbers import Number, parse_number
 from splitbrain.checkers.shared.positions import compute_positions as compute_times
 from splitbrain.core.columns import (
@@ -79,9 +84,7 @@ class Scale:
             return cls()
         texts: dict[Number, str] = {}
         for column in columns:
-            coded = column.codes()
-            used = np.unique(coded.items[coded.items >= 0]).tolist()
-            for text in (coded.dictionary[code] for code in used):
+            for text in list_distinct_texts(column):
                 number = _parse_offset(from_canonical(text))
                 if number is not None:
                     texts.setdefault(number, text)

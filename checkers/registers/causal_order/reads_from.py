@@ -36,6 +36,7 @@ from splitbrain.checkers.shared.numbering import (
     number_column,
     number_values,
     rank_densely,
+    select_by_json,
 )
 from splitbrain.checkers.shared.observations import split_cas_argument
 from splitbrain.core.columns import Booleans, Integers
@@ -249,12 +250,7 @@ def _has_returned_value(history: History) -> Booleans:
     present = getattr(column, "present", None)
     if present is not None:
         return np.asarray(present, np.bool_)
-    coded = column.codes()
-    boolean_codes = [
-        code for code, text in enumerate(coded.dictionary) if text in ("true", "false")
-    ]
-    has_value: Booleans = (coded.items >= 0) & ~np.isin(coded.items, boolean_codes)
-    return has_value
+    return select_by_json(column, lambda text: text not in ("true", "false"))
 
 
 def _find_sources(candidates: _Candidates) -> tuple[Integers, Integers]:

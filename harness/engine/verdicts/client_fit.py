@@ -14,6 +14,7 @@ from splitbrain.analysis.error_counts import find_top_error
 from splitbrain.analysis.recovery.model import select_client_bugs
 from splitbrain.checkers.every_run.values import select_corrupt_reads
 from splitbrain.checkers.shared.compose import unwrap_limited
+from splitbrain.checkers.shared.numbering import select_by_json
 from splitbrain.checkers.shared.phrases import shown
 from splitbrain.checkers.shared.shapes import COLLECTION, NUMBER, NUMBERS, Form
 from splitbrain.core.columns import IntegerColumn, mark_present_rows
@@ -23,7 +24,6 @@ from splitbrain.core.plugin import unwrapped
 from splitbrain.core.rules import Rule
 from splitbrain.core.value_sizes.recorded import has_read_any, settings_in
 from splitbrain.core.verdict import Checker, Verdict
-from splitbrain.engine.verdicts.selection import select_by_json
 
 LEAST_OPERATIONS = Rule.UNFIT_CLIENT["operations"]
 """How many operations must go wrong before the client is blamed. One or two odd answers do not show

@@ -1,11 +1,9 @@
 """Picks rows of a history by name or by value. The rules for runs and those for files share it."""
 
-from collections.abc import Callable
-
 import numpy as np
 
 from splitbrain.checkers.shared.shapes import EVERY_OPERATION
-from splitbrain.core.columns import Booleans, Column
+from splitbrain.core.columns import Booleans
 from splitbrain.core.history import History
 
 READ_STEP_NAMES = ("r", "read")
@@ -18,11 +16,3 @@ def select_named(history: History, *names: str) -> Booleans:
     for name in names:
         selected |= history.is_f(name)
     return selected
-
-
-def select_by_json(column: Column, test: Callable[[str], object]) -> Booleans:
-    """Return which rows have a value whose JSON passes a test. A missing value never does."""
-    values = column.codes()
-    passes_by_code = [bool(test(text)) for text in values.dictionary]
-    # A missing value has the code -1, which selects the appended False.
-    return np.array([*passes_by_code, False])[values.items]

@@ -11,11 +11,12 @@ from dataclasses import replace
 
 import numpy as np
 
+from splitbrain.checkers.shared.numbering import select_by_json
 from splitbrain.core.columns import Booleans, Column, iterate
 from splitbrain.core.history import FAIL_CODE, OK_CODE, OPEN, History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.value import Value, canonical, same
-from splitbrain.engine.verdicts.selection import select_by_json, select_named
+from splitbrain.engine.verdicts.selection import select_named
 
 REGISTER_OPERATIONS = frozenset({"read", "write", "cas", "append", "delete"})
 """The names of the operations that a history of registers may contain."""

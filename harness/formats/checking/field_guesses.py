@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbering import number_column
+from splitbrain.checkers.shared.numbering import list_distinct_texts, number_column
 from splitbrain.core.columns import Booleans, Column, Integers, TransactionColumn, mark_present_rows
 from splitbrain.core.history import OK_CODE, History
 from splitbrain.engine.verdicts.selection import select_named
@@ -91,9 +91,8 @@ def _may_be_flag(history: History, column: Column) -> bool:
     Among those operations it must have at most two values. They must be 0 and 1, or include one of
     the words for failure in `FAILURE_WORDS`.
     """
-    flags = column.take(np.flatnonzero(history.outcome == OK_CODE)).codes()
-    # Each item is an index into the dictionary of JSON texts, or -1 if the field is missing.
-    texts = {flags.dictionary[code].lower() for code in np.unique(flags.items) if code >= 0}
+    flags = column.take(np.flatnonzero(history.outcome == OK_CODE))
+    texts = {text.lower() for text in list_distinct_texts(flags)}
     return len(texts) <= 2 and (texts == {"0", "1"} or not texts.isdisjoint(FAILURE_WORDS))
 
 

@@ -9,9 +9,10 @@ from dataclasses import replace
 
 import numpy as np
 
+from splitbrain.checkers.shared.numbering import select_by_json
 from splitbrain.core.columns import Booleans, Column, build_coded_column, iterate, mark_present_rows
 from splitbrain.core.history import OK_CODE, History
-from splitbrain.engine.verdicts.selection import select_by_json, select_named
+from splitbrain.engine.verdicts.selection import select_named
 from splitbrain.formats.checking.column_edits import choose_where, mark_refused
 from splitbrain.formats.checking.misfit import with_unknown_outcomes
 from splitbrain.formats.operation_names import RESULT_ONLY_OPERATIONS

@@ -17,12 +17,11 @@ from pathlib import Path
 import numpy as np
 
 from splitbrain.checkers.shared.final_reads import FACT as FINAL_READS_FACT
-from splitbrain.checkers.shared.numbering import number_column
+from splitbrain.checkers.shared.numbering import number_column, select_by_json
 from splitbrain.core.arrays import mark_last
 from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import UsageError
 from splitbrain.core.history import History
-from splitbrain.engine.verdicts.selection import select_by_json
 from splitbrain.formats.checking.jepsen_store import EDN, LOG
 from splitbrain.formats.imported import Imported
 from splitbrain.formats.read import read_history

@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbering import mask_equal, number_column
+from splitbrain.checkers.shared.numbering import list_distinct_texts, mask_equal, number_column
 from splitbrain.core.columns import (
     Booleans,
     Column,
@@ -224,12 +224,7 @@ def collect_written_values(history: History) -> Column:
 
     # A compare-and-set has the argument [old, new]. Decode each distinct argument only once.
     is_cas = history.is_f("cas")
-    cas_arguments = arguments.take(np.flatnonzero(is_cas)).codes()
-    pairs = (
-        from_canonical(cas_arguments.dictionary[code])
-        for code in np.unique(cas_arguments.items)
-        if code >= 0
-    )
+    pairs = map(from_canonical, list_distinct_texts(arguments.take(np.flatnonzero(is_cas))))
     new_values = build_column([pair[-1] for pair in pairs if isinstance(pair, list) and pair])
     return concatenate_columns(
         [arguments.take(np.flatnonzero(~is_cas & ~history.is_f("read"))), new_values]

@@ -10,13 +10,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from splitbrain.checkers.shared.numbering import mask_equal
+from splitbrain.checkers.shared.numbering import mask_equal, select_by_json
 from splitbrain.core.columns import Column, build_blank_column, mark_present_rows
 from splitbrain.core.errors import UsageError
 from splitbrain.core.history import INFO_CODE, History
 from splitbrain.core.value import from_canonical, quoted
 from splitbrain.engine.verdicts.options import CheckOptions
-from splitbrain.engine.verdicts.selection import select_by_json, select_named
+from splitbrain.engine.verdicts.selection import select_named
 from splitbrain.formats.checking import final_reads
 from splitbrain.formats.checking.column_edits import choose_where, mark_refused
 from splitbrain.formats.checking.declined_acquires import refuse_declined_acquires
