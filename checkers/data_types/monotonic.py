@@ -43,7 +43,7 @@ from splitbrain.core.columns import (
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.history import History
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.core.verdict import Verdict
 from splitbrain.util.plurals import count_text
 
 GENERATE = "generate"
@@ -75,11 +75,7 @@ class Monotonic(HistoryChecker):
             example = f"{Phrases().name(first)} returned {shown(first.result)}"
             reasons.append(f"{how_many} returned something other than numbers: {example}")
         if not len(sightings.row):
-            return (
-                unknown(*reasons)
-                if reasons
-                else build_vacuous_verdict(evidence, "no number was seen")
-            )
+            return build_vacuous_verdict(evidence, "no number was seen", reasons)
 
         by_session = self.order == SESSION
         decreased = [

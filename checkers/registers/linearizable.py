@@ -53,6 +53,7 @@ from splitbrain.checkers.registers.register_keys import (
     get_required_successes,
     select_registers,
 )
+from splitbrain.checkers.shared.findings import decide_status
 from splitbrain.checkers.shared.key_batches import key_batches
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.checkers.shared.shapes import SCALAR, WRITE, Shape, Shapes
@@ -62,7 +63,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
 from splitbrain.core.plugin import implements
 from splitbrain.core.value import Value, canonical
-from splitbrain.core.verdict import Checker, Status, Verdict, unknown
+from splitbrain.core.verdict import Checker, Verdict, unknown
 
 _MOST_GENERAL_MODEL = [*MODELS][-1]
 _REASONS_SHOWN = 10
@@ -191,13 +192,8 @@ class Linearizable(Checker):
             reasons = [why_nothing_seen]
             is_unknown = bool(required_successes)
 
-        status = Status.VALID
-        if anomalies:
-            status = Status.INVALID
-        elif is_unknown:
-            status = Status.UNKNOWN
         return Verdict(
-            status=status,
+            status=decide_status(anomalies, is_in_doubt=is_unknown),
             anomalies=anomalies,
             reasons=tuple(reasons),
             stats={"model": model.name, **totals.stats()},

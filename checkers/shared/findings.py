@@ -21,7 +21,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.journal import Phase
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
 
 SHOWN = 5
 """Limit on the anomalies of one name that are shown. The others are counted."""
@@ -88,9 +88,8 @@ class AnomalyCollector:
             reasons.append(nothing)
         if len(reasons) > REASONS_SHOWN:
             reasons[REASONS_SHOWN:] = [f"and {len(reasons) - REASONS_SHOWN} more reasons"]
-        status = Status.UNKNOWN if reasons else Status.VALID
         return Verdict(
-            status=Status.INVALID if self.anomalies else status,
+            status=decide_status(self.anomalies, is_in_doubt=bool(reasons)),
             anomalies=tuple(self.anomalies),
             reasons=(*reasons, *self.notes),
             stats={**self.stats, **stats, "found": dict(sorted(self.counts.items()))},
@@ -127,6 +126,13 @@ def build_verdict(
     return verdict if findings.counts else replace(verdict, stats=stats)
 
 
+def decide_status(anomalies: Sequence[Anomaly], *, is_in_doubt: bool) -> Status:
+    """Return the status of a verdict. An anomaly counts even if something else is in doubt."""
+    if anomalies:
+        return Status.INVALID
+    return Status.UNKNOWN if is_in_doubt else Status.VALID
+
+
 def anomaly(
     name: str,
     explanation: str,
@@ -150,11 +156,15 @@ def limit_per_name[T](anomalies: Iterable[T], limit: int = SHOWN) -> Iterator[T]
             yield item
 
 
-def build_vacuous_verdict(evidence: Evidence, why: str) -> Verdict:
+def build_vacuous_verdict(evidence: Evidence, why: str, reasons: Sequence[str] = ()) -> Verdict:
     """Return the verdict on a history in which nothing was seen that could have been wrong.
 
     It is unknown, unless the fact `minimum_ok` is 0, which asks only whether anything is violated.
+
+    reasons: what could not be read. With any, the verdict is always unknown, and gives only these.
     """
+    if reasons:
+        return unknown(*reasons)
     status = Status.UNKNOWN if Facts(evidence.facts).needs_successes else Status.VALID
     return Verdict(status=status, reasons=(why,))
 

@@ -17,7 +17,7 @@ from typing import ClassVar
 import numpy as np
 
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.findings import limit_per_name
+from splitbrain.checkers.shared.findings import decide_status, limit_per_name
 from splitbrain.checkers.shared.phrases import listed, shown
 from splitbrain.checkers.transactions.accesses import Accesses
 from splitbrain.checkers.transactions.cycles import EDGE_NAMES, PROCESS, REALTIME, Cycle, Step
@@ -26,7 +26,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.history import History
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.core.verdict import Anomaly, Verdict
 
 Levels = Mapping[str, frozenset[str]]
 """Forbidden anomalies by level, weaker levels first."""
@@ -241,12 +241,7 @@ class LevelChecker(HistoryChecker):
 
         # Only anomalies that the checked level forbids make the verdict invalid.
         forbidden = tuple(limit_per_name(item for item in anomalies if item.name in table[level]))
-        if forbidden:
-            status = Status.INVALID
-        elif level in undecided_levels:
-            status = Status.UNKNOWN
-        else:
-            status = Status.VALID
+        status = decide_status(forbidden, is_in_doubt=level in undecided_levels)
         return Verdict(status=status, anomalies=forbidden, reasons=tuple(notes), stats=stats)
 
 

@@ -56,7 +56,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import History
 from splitbrain.core.value import Value, from_canonical
-from splitbrain.core.verdict import Verdict, unknown
+from splitbrain.core.verdict import Verdict
 from splitbrain.util.plurals import count_text
 
 VOLATILE_NOTE = (
@@ -122,11 +122,7 @@ class Counter(HistoryChecker):
         if not read_count:
             if repeated_counts:
                 return build_verdict(repeated_counts, {"reads": 0}, reasons)
-            return (
-                unknown(*reasons)
-                if reasons
-                else build_vacuous_verdict(evidence, "no counter was read")
-            )
+            return build_vacuous_verdict(evidence, "no counter was read", reasons)
 
         is_volatile = is_volatile_row[counters.reads.row]
         notes = [VOLATILE_NOTE] if is_volatile.any() else []

@@ -24,7 +24,13 @@ from splitbrain.checkers.data_types.log.rules import Rules
 from splitbrain.checkers.data_types.log.transactions import CYCLE_NAMES, Transactions
 from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.findings import anomaly, final_phase, has_settled, limit_per_name
+from splitbrain.checkers.shared.findings import (
+    anomaly,
+    decide_status,
+    final_phase,
+    has_settled,
+    limit_per_name,
+)
 from splitbrain.checkers.shared.phrases import Phrases, shown
 from splitbrain.core.columns import Integers
 from splitbrain.core.evidence import Evidence
@@ -32,7 +38,7 @@ from splitbrain.core.facts import Facts
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.core.verdict import Anomaly, Verdict
 from splitbrain.util.plurals import count_text
 
 SHOWN = 3
@@ -120,7 +126,7 @@ class Log(HistoryChecker):
             "polls": len(record.poll_rows),
             **counts,
         }
-        status = Status.INVALID if anomalies else Status.UNKNOWN if reasons else Status.VALID
+        status = decide_status(anomalies, is_in_doubt=bool(reasons))
         return Verdict(status=status, anomalies=anomalies, reasons=(*reasons, *notes), stats=stats)
 
 

@@ -26,7 +26,7 @@ from splitbrain.checkers.data_types.queue.record import (
 from splitbrain.checkers.registers.linearizability.by_specification import judge_by_specification
 from splitbrain.checkers.registers.models import FifoQueue
 from splitbrain.checkers.shared.checker import HistoryChecker
-from splitbrain.checkers.shared.findings import anomaly, final_phase
+from splitbrain.checkers.shared.findings import anomaly, decide_status, final_phase
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.checkers.shared.shapes import COLLECTION, SCALAR, SCALARS, WRITE, Shape
 from splitbrain.core.columns import Integers
@@ -34,7 +34,7 @@ from splitbrain.core.evidence import Evidence
 from splitbrain.core.facts import Facts
 from splitbrain.core.history import OPEN, History
 from splitbrain.core.operation import Operation, Outcome
-from splitbrain.core.verdict import Anomaly, Status, Verdict, unknown
+from splitbrain.core.verdict import Anomaly, Verdict, unknown
 from splitbrain.util.plurals import count_text
 
 _TOTAL = "total-queue"
@@ -206,7 +206,7 @@ def _verdict(
             "missing elements. If the queue redelivers, add dequeue to `only_reads`"
         )
     return Verdict(
-        status=Status.INVALID if anomalies else Status.UNKNOWN if reasons else Status.VALID,
+        status=decide_status(anomalies, is_in_doubt=bool(reasons)),
         anomalies=anomalies,
         reasons=() if anomalies else (*reasons, *notes),
         stats={

@@ -88,9 +88,7 @@ class Set(HistoryChecker):
                 f"{many} returned something other than a set: {Phrases().describe(first)}"
             )
         if not len(sets.read_row):
-            return (
-                unknown(*reasons) if reasons else build_vacuous_verdict(evidence, "no set was read")
-            )
+            return build_vacuous_verdict(evidence, "no set was read", reasons)
 
         reasons += _explain_unread_sets(history, evidence)
 

@@ -13,13 +13,14 @@ from dataclasses import dataclass
 from splitbrain.checkers.registers.linearizability.linearization_search import LinearizationSearch
 from splitbrain.checkers.registers.linearizability.longest_order import replay_order
 from splitbrain.checkers.registers.models import Specification, get_model_name
+from splitbrain.checkers.shared.findings import decide_status
 from splitbrain.checkers.shared.observations import select_nearby_operations
 from splitbrain.checkers.shared.phrases import Phrases, listed, shown
 from splitbrain.core.errors import CheckerError
 from splitbrain.core.history import History
 from splitbrain.core.operation import Operation
 from splitbrain.core.value import Value
-from splitbrain.core.verdict import Anomaly, Status, Verdict
+from splitbrain.core.verdict import Anomaly, Verdict
 
 QUANTA_S = (0.2, 2.0)
 """Time limits of a key in the first two rounds. The third round has no limit of its own."""
@@ -88,17 +89,13 @@ def judge_by_specification(
     if len(undecided) > _KEYS_SHOWN:
         reasons.append(f"and {len(undecided) - _KEYS_SHOWN} keys more")
 
-    status = Status.VALID
-    if invalid:
-        status = Status.INVALID
-    elif undecided:
-        status = Status.UNKNOWN
+    anomalies = tuple(
+        _explain_violation(key_search, specification, phrases)
+        for key_search in invalid[:_KEYS_SHOWN]
+    )
     return Verdict(
-        status=status,
-        anomalies=tuple(
-            _explain_violation(key_search, specification, phrases)
-            for key_search in invalid[:_KEYS_SHOWN]
-        ),
+        status=decide_status(anomalies, is_in_doubt=bool(undecided)),
+        anomalies=anomalies,
         reasons=tuple(reasons),
         stats={
             "model": model,
