@@ -39,7 +39,7 @@ from splitbrain.checkers.transactions.cycles import (
     GraphBuilder,
 )
 from splitbrain.checkers.transactions.versions import States, Versions
-from splitbrain.core.arrays import pair_neighbours
+from splitbrain.core.arrays import pair_neighbours, take_or
 from splitbrain.core.columns import Integers
 
 MAX_COMPONENTS = 100
@@ -139,10 +139,8 @@ def is_write_proof(proof: int) -> bool:
 
 
 def _get_transactions(accesses: Accesses, entry: Integers) -> Integers:
-    """Return the transaction of each append; `NONE` where the entry is negative."""
-    # The extra item makes -1 a valid index even if there are no appends.
-    txn: Integers = np.where(entry >= 0, np.append(accesses.appends.txn, NONE)[entry], NONE)
-    return txn
+    """Return the transaction of each append; `NONE` where the entry is `NONE`."""
+    return take_or(accesses.appends.txn, entry, default=NONE)
 
 
 def _add_unseen(

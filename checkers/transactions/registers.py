@@ -41,7 +41,7 @@ from splitbrain.checkers.transactions.cycles import (
 from splitbrain.checkers.transactions.dependencies import encode_write_proof
 from splitbrain.checkers.transactions.levels import build_anomaly
 from splitbrain.checkers.transactions.versions import index_by_code, number_pairs
-from splitbrain.core.arrays import index_in, invert_order, mark_last
+from splitbrain.core.arrays import index_in, invert_order, mark_last, take_or
 from splitbrain.core.columns import Booleans, Integers, expand_ranges, order_by
 from splitbrain.core.verdict import Anomaly
 
@@ -105,7 +105,7 @@ def find_sources(accesses: Accesses) -> Sources:
     entry[is_ambiguous] = -1
     return Sources(
         entry=entry,
-        writer=np.where(entry >= 0, writes.txn[entry], -1) if len(writes.txn) else entry,
+        writer=take_or(writes.txn, entry, default=-1),
         aborted_entry=aborted,
         is_ambiguous=is_ambiguous,
         ambiguous_reads=np.flatnonzero(is_first & is_ambiguous),
@@ -245,8 +245,7 @@ class Registers:
     def find_write_entries(self, txn: Integers, key: Integers) -> Integers:
         """Return the indexes in `Accesses.appends` of transactions' writes to keys, -1 for none."""
         at = index_in(self._write_codes, self._encode(txn, key))
-        entries: Integers = np.where(at >= 0, np.append(self._first_entry, -1)[at], -1)
-        return entries
+        return take_or(self._first_entry, at, default=-1)
 
     def list_written_keys(self, txns: Integers) -> tuple[Integers, Integers]:
         """Return pairs of one of these sorted transactions and a key that it wrote, sorted."""

@@ -23,6 +23,12 @@ def index_in(table: Integers, wanted: Integers) -> Integers:
     return np.where(is_found, indexes, -1)
 
 
+def take_or(values: Integers, indexes: Integers, default: int) -> Integers:
+    """Return the values at these indexes, and `default` for the index -1."""
+    found: Integers = np.append(values, default)[indexes]
+    return found
+
+
 def mark_ranges(low: Integers, high: Integers, size: int) -> Booleans:
     """Return a mask of length `size` that is true in each range `low[i] : high[i]`."""
     change = np.bincount(low, minlength=size + 1) - np.bincount(high, minlength=size + 1)

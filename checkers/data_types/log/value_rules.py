@@ -15,7 +15,7 @@ from splitbrain.checkers.data_types.log.entries import KnownEntries
 from splitbrain.checkers.data_types.log.record import Record
 from splitbrain.checkers.data_types.log.violation import Violation
 from splitbrain.checkers.shared.numbering import index_distinct
-from splitbrain.core.arrays import find_group_starts, index_in
+from splitbrain.core.arrays import find_group_starts, index_in, take_or
 from splitbrain.core.columns import Integers
 from splitbrain.core.history import OPEN
 
@@ -150,8 +150,4 @@ class ValueRules:
     def _find_first_sends(self, sends: Integers, marks: Integers) -> Integers:
         """Return the first of these sends of each value, -1 for none."""
         sent_marks, first = np.unique(self.record.pack_log_and_value(sends), return_index=True)
-        index = index_in(sent_marks, marks)
-        was_sent = index >= 0
-        rows = np.full(len(marks), -1, np.int64)
-        rows[was_sent] = sends[first[index[was_sent]]]
-        return rows
+        return take_or(sends[first], index_in(sent_marks, marks), default=-1)

@@ -23,7 +23,7 @@ import numpy as np
 
 from splitbrain.checkers.shared.numbering import compact_integers, number_values
 from splitbrain.checkers.shared.positions import Columns, compute_positions
-from splitbrain.core.arrays import split_by_label
+from splitbrain.core.arrays import split_by_label, take_or
 from splitbrain.core.columns import (
     Booleans,
     Column,
@@ -407,23 +407,17 @@ def _build_spans(
 
     key = record.key[enqueued.row]
     window_end = times.window_end[key]
-    dequeue_end = np.minimum(_look_up(dequeues.end, dequeue, default=OPEN), window_end)
+    dequeue_end = np.minimum(take_or(dequeues.end, dequeue, default=OPEN), window_end)
     return Spans(
         element=enqueued.element,
         key=key,
         enqueue_begin=times.begin[enqueued.row],
         # An enqueue has taken effect at the latest when its element has been dequeued.
         enqueue_end=np.minimum(times.end[enqueued.row], dequeue_end),
-        dequeue_begin=np.minimum(_look_up(dequeues.begin, dequeue, default=OPEN), window_end),
+        dequeue_begin=np.minimum(take_or(dequeues.begin, dequeue, default=OPEN), window_end),
         dequeue_end=dequeue_end,
-        dequeue_row=_look_up(record.dequeued.row, dequeue, default=-1),
+        dequeue_row=take_or(record.dequeued.row, dequeue, default=-1),
     )
-
-
-def _look_up(values: Integers, indexes: Integers, default: int) -> Integers:
-    """Return the values at these indexes, and `default` for the index -1."""
-    found: Integers = np.append(values, default)[indexes]
-    return found
 
 
 def _stretch_times(record: Record) -> _RowTimes:
