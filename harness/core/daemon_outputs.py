@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, convert_if_valid
 
 DAEMON_OUTPUTS = "daemon_outputs"
 """The name of the fact."""
@@ -33,7 +33,4 @@ class DaemonOutput(msgspec.Struct, frozen=True, kw_only=True):
 
 def read_daemon_outputs(facts: Mapping[str, Value]) -> Sequence[DaemonOutput]:
     """Return the daemons of a run; none if it was no test, or an older release has stored it."""
-    try:
-        return msgspec.convert(facts.get(DAEMON_OUTPUTS, ()), tuple[DaemonOutput, ...])
-    except msgspec.ValidationError:
-        return ()
+    return convert_if_valid(facts.get(DAEMON_OUTPUTS), tuple[DaemonOutput, ...]) or ()

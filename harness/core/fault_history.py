@@ -53,8 +53,8 @@ from splitbrain.core.fault import find_unproved_reason, is_bypassed
 from splitbrain.core.forced_stop import ForcedStop
 from splitbrain.core.journal import FaultEvent, FaultState
 from splitbrain.core.places import EVERYWHERE
-from splitbrain.core.reach import Reach, read_reach
-from splitbrain.core.value import Value
+from splitbrain.core.reach import Reach
+from splitbrain.core.value import Value, convert_if_valid
 
 ENDED_BEFORE_DUE = "the run ended before it was due"
 ENDED_MEANWHILE = "the run ended meanwhile"
@@ -416,7 +416,7 @@ def _copy_details(life: FaultLife, event: FaultEvent) -> FaultLife:
     if unwatched := _as_mapping(event.proof).get("unwatched"):
         life = replace(life, unwatched=str(unwatched))
     if event.state == FaultState.HEALED:
-        life = replace(life, reach=read_reach(_as_mapping(event.proof).get("reach")))
+        life = replace(life, reach=convert_if_valid(_as_mapping(event.proof).get("reach"), Reach))
     return life
 
 

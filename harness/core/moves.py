@@ -15,6 +15,7 @@ from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import FaultLife
 from splitbrain.core.rules import Rule, recorded_rules
+from splitbrain.core.value import convert_if_valid
 
 _FAILED_MOVE = re.compile(r"(\S+) cannot start with (.+?) after running (.+?): (.*)", re.DOTALL)
 
@@ -50,10 +51,7 @@ class FailedMove(NamedTuple):
 def read_moves(fault: FaultLife) -> Sequence[RecordedMove] | None:
     """Return the moves of an upgrade; None if it has recorded none, as when it failed."""
     moves = fault.proof.get("moves") if isinstance(fault.proof, dict) else None
-    try:
-        return msgspec.convert(moves, list[RecordedMove])
-    except msgspec.ValidationError:
-        return None
+    return convert_if_valid(moves, list[RecordedMove])
 
 
 def read_doubts(fault: FaultLife) -> Sequence[str]:

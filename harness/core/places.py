@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 
 import msgspec
 
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, convert_if_valid
 
 EVERYWHERE = "*"
 """The pattern that matches every place in a program's code."""
@@ -149,7 +149,4 @@ class Pause(msgspec.Struct, frozen=True, array_like=True):
 
 def read_thread_pauses(facts: Mapping[str, Value]) -> Sequence[Pause]:
     """Return the pauses of a run in order of time; none if its facts are damaged."""
-    try:
-        return msgspec.convert(facts.get(THREAD_PAUSES_FACT, []), list[Pause])
-    except msgspec.ValidationError:
-        return ()
+    return convert_if_valid(facts.get(THREAD_PAUSES_FACT), list[Pause]) or []

@@ -11,7 +11,7 @@ import msgspec
 from splitbrain.core.errors import ContractError
 from splitbrain.core.facts import MINORITY
 from splitbrain.core.roles import Roles
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, convert_if_valid
 
 QUORUM = "quorum_guarantee"
 """The name of the fact that holds `Quorum`. Runs of releases up to 0.7.0 do not have it."""
@@ -41,10 +41,7 @@ class Quorum(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, facts: Mapping[str, Value]) -> Quorum:
         """Read the quorum from a run's facts. It has no limits if it is missing or damaged."""
-        try:
-            return msgspec.convert(facts.get(QUORUM, {}), cls)
-        except msgspec.ValidationError:
-            return cls()
+        return convert_if_valid(facts.get(QUORUM), cls) or cls()
 
     @property
     def nodes(self) -> frozenset[str]:

@@ -15,7 +15,6 @@ from typing import Protocol
 import msgspec
 
 from splitbrain.core.optional_members import with_defaults
-from splitbrain.core.value import Value
 
 MAY_AVOID_FAULTS = "may_avoid_faults"
 """The fact of a system whose task may be solved by never using what the faults break."""
@@ -59,11 +58,3 @@ def take_reach(facets: Iterable[object], layer: str) -> Reach | None:
     """Return what these facets have counted for a healed layer, which they then forget."""
     present = (with_defaults(facet, ReachDefaults) for facet in facets if facet is not None)
     return add_up([facet.take_reach(layer) for facet in present])
-
-
-def read_reach(value: Value) -> Reach | None:
-    """Return the reach that a journal holds; None if it is missing or malformed."""
-    try:
-        return None if value is None else msgspec.convert(value, Reach)
-    except msgspec.ValidationError:
-        return None

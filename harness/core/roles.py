@@ -12,7 +12,7 @@ from msgspec import structs
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
 from splitbrain.core.options import options_of
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, convert_if_valid
 
 if TYPE_CHECKING:
     # A name, a class or a `System`. That class has roles, so importing it would make a circle.
@@ -137,7 +137,4 @@ def roles_from(value: object, source: str) -> Roles:
 
 def recorded_roles(facts: Mapping[str, Value]) -> Roles:
     """Read the roles from a run's facts. There are none if the fact is missing or damaged."""
-    try:
-        return msgspec.convert(facts.get(ROLES, {}), dict[str, Role])
-    except msgspec.ValidationError:
-        return {}
+    return convert_if_valid(facts.get(ROLES), dict[str, Role]) or {}

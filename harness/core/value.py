@@ -95,6 +95,14 @@ def from_canonical(text: str) -> Value:
     return value
 
 
+def convert_if_valid[T](value: object, kind: type[T]) -> T | None:
+    """Convert stored JSON to a type. Return None if it is missing or has another form."""
+    try:
+        return msgspec.convert(value, kind)
+    except msgspec.ValidationError:
+        return None
+
+
 def same(left: Value, right: Value) -> bool:
     """Return whether two values are equal in type and content."""
     if type(left) is type(right) and type(left) in _SCALARS:

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 import msgspec
 
 from splitbrain.core.plugin import is_harness_module
-from splitbrain.core.value import Value
+from splitbrain.core.value import Value, convert_if_valid
 from splitbrain.user_code.tracebacks import error_location
 
 logger = logging.getLogger(__name__)
@@ -98,7 +98,5 @@ def traceback_text(error: BaseException) -> str:
 
 def recorded_kinds(facts: Mapping[str, Value]) -> Sequence[ExceptionKind]:
     """Return the kinds of exception that a run has recorded, the first one first."""
-    try:
-        return msgspec.convert(facts.get(FACT, []), list[ExceptionKind])
-    except msgspec.ValidationError:  # a system's own fact of that name
-        return ()
+    # A system may have its own fact of that name.
+    return convert_if_valid(facts.get(FACT), list[ExceptionKind]) or []

@@ -7,11 +7,9 @@ Sizes are deterministic, so passing the history through `Sizes` again gives the 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-import msgspec
-
 from splitbrain.core.errors import ContractError
 from splitbrain.core.operation import Operation
-from splitbrain.core.value import Value, canonical
+from splitbrain.core.value import Value, canonical, convert_if_valid
 from splitbrain.core.value_sizes.shapes import ARGUMENT, LISTS, RESULT, is_declaration, walks
 from splitbrain.core.value_sizes.sizes import FACT, Sizes, ValueSettings
 from splitbrain.core.value_sizes.texts import NO_NUMBER, SHORT
@@ -30,11 +28,8 @@ class Sent(NamedTuple):
 
 def settings_in(facts: Mapping[str, Value]) -> ValueSettings | None:
     """Return the settings of a run; None if it wrote integers, or the fact is of no use."""
-    try:
-        settings = msgspec.convert(facts.get(FACT), ValueSettings)
-    except msgspec.ValidationError:
-        return None
-    return settings if is_declaration(settings.opaque) else None
+    settings = convert_if_valid(facts.get(FACT), ValueSettings)
+    return settings if settings is not None and is_declaration(settings.opaque) else None
 
 
 def sent_values(settings: ValueSettings, history: Iterable[Operation]) -> Iterator[Sent]:

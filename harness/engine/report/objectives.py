@@ -6,6 +6,7 @@ from typing import get_args
 import msgspec
 
 from splitbrain.core.objectives import RESULTS, Attainment, ObjectiveResult
+from splitbrain.core.value import convert_if_valid
 from splitbrain.core.verdict import Verdict
 from splitbrain.engine.report.glyphs import Glyphs
 
@@ -20,10 +21,7 @@ def read_objective_results(verdicts: Mapping[str, Verdict]) -> list[ObjectiveRes
     verdict = verdicts.get("availability")
     if verdict is None:
         return []
-    try:
-        results = msgspec.convert(verdict.stats.get(RESULTS, []), list[ObjectiveResult])
-    except msgspec.ValidationError:
-        return []
+    results = convert_if_valid(verdict.stats.get(RESULTS), list[ObjectiveResult]) or []
     if verdict.anomalies:
         return results
     # A rule has withdrawn every miss, as for an overloaded machine.
