@@ -40,7 +40,7 @@ def tile(source: Path, target: Path, tiles: int) -> None:
         shutil.copy(source / name, target)
     with (target / "journal").open("wb") as file:
         file.write(MAGIC)
-        records = read_journal(source / "journal").records
+        records = read_journal(source / "journal")
         file.writelines(map(encode, _journal(records, tiles, span_ns, rename)))
     traces = {node: [*trace.records] for node, trace in evidence.traces.items()}
     moved = _store_records(rename) if is_store else _raft_records(traces)

@@ -201,22 +201,10 @@ def encode(record: msgspec.Struct) -> bytes:
     return FRAME.pack(MARK, len(payload), zlib.crc32(payload)) + payload
 
 
-@dataclass(frozen=True, slots=True)
-class Decoded:
-    """The content of a journal."""
-
-    records: tuple[Record, ...]
-    dropped_bytes: int
-    """Length of an ignored torn tail, 0 if none."""
-    end_offset: int
-    """The byte offset just after the last intact record."""
-
-
 class RecordStream:
     """Decodes a journal record by record.
 
-    `dropped_bytes` and `end_offset` mean the same as in `Decoded`. They are set only once the
-    iteration has finished.
+    `dropped_bytes` and `end_offset` are set only once the iteration has finished.
 
     is_growing: the journal is still being written. The stream then ends at the first record that it
         cannot read, and does not search the megabytes of preallocated space for damage.
@@ -230,7 +218,9 @@ class RecordStream:
         self._data = data
         self._name = name
         self.dropped_bytes = 0
+        """Length of an ignored torn tail, 0 if none."""
         self.end_offset = 0
+        """The byte offset just after the last intact record."""
 
     def __iter__(self) -> Iterator[Record]:
         """Yield the records; zeros after the last one are preallocated space.
@@ -264,12 +254,6 @@ class RecordStream:
         self.end_offset = offset
 
 
-def decode(data: Data, *, name: str = "journal") -> Decoded:
-    """Decode a whole journal. Raises: JournalError, as `RecordStream` does."""
-    stream = RecordStream(data, name)
-    return Decoded(tuple(stream), stream.dropped_bytes, stream.end_offset)
-
-
 def _release_pages(data: Data) -> None:
     """Let the kernel drop the pages of a mapped journal, which would count as memory in use."""
     if isinstance(data, mmap.mmap):
@@ -296,8 +280,8 @@ def decode_except_operations(data: Data) -> NonOperationRecords | None:
     Those are recognised by the first bytes of their JSON. They are only counted and verified by
     their checksums, which is much faster than decoding them.
 
-    Return None unless the whole file consists of intact records. The caller can then use `decode`,
-    which accepts a torn tail and reports any other damage.
+    Return None unless the whole file consists of intact records. The caller can then use a
+    `RecordStream`, which accepts a torn tail and reports any other damage.
     """
     if data[: len(MAGIC)] != MAGIC:
         return None

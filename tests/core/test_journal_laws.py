@@ -17,7 +17,7 @@ from splitbrain.core.journal import (
     Observe,
     Phase,
     Record,
-    decode,
+    RecordStream,
     encode,
     read_record,
 )
@@ -47,31 +47,32 @@ STARTS = [len(MAGIC) + sum(map(len, FRAMES[:count])) for count in range(len(FRAM
 
 
 def test_every_kind_of_record_survives():
-    decoded = decode(WHOLE)
-    assert decoded.records == tuple(RECORDS)
+    decoded = RecordStream(WHOLE)
+    records = tuple(decoded)
+    assert records == tuple(RECORDS)
     assert decoded.dropped_bytes == 0
     assert decoded.end_offset == len(WHOLE)
-    complete = decoded.records[3]
+    complete = records[3]
     assert isinstance(complete, Complete)
     assert [type(item) for item in complete.result["a"]] == [int, bool, float]
-    invoke = decoded.records[2]
+    invoke = records[2]
     assert isinstance(invoke, Invoke)
     assert invoke.argument == [None, 2**70]
 
 
 def test_room_that_was_not_used_is_no_torn_tail():
-    decoded = decode(WHOLE + bytes(5000))
-    assert decoded.records == tuple(RECORDS)
+    decoded = RecordStream(WHOLE + bytes(5000))
+    assert tuple(decoded) == tuple(RECORDS)
     assert decoded.dropped_bytes == 0
-    assert decode(MAGIC + bytes(100)).records == ()
+    assert tuple(RecordStream(MAGIC + bytes(100))) == ()
 
 
 @pytest.mark.parametrize("room", [0, 300])
 def test_a_tail_torn_at_any_byte_is_dropped_and_reported(room: int):
     for cut in range(len(MAGIC), len(WHOLE)):
         whole = max(count for count, start in enumerate(STARTS) if start <= cut)
-        decoded = decode(WHOLE[:cut] + bytes(room))
-        assert decoded.records == tuple(RECORDS[:whole])
+        decoded = RecordStream(WHOLE[:cut] + bytes(room))
+        assert tuple(decoded) == tuple(RECORDS[:whole])
         assert decoded.end_offset == STARTS[whole]
         torn = WHOLE[STARTS[whole] : cut].rstrip(b"\0") if room else WHOLE[STARTS[whole] : cut]
         assert decoded.dropped_bytes == len(torn.rstrip(b"\0"))
@@ -84,7 +85,7 @@ def test_a_byte_flipped_in_the_middle_is_an_error_that_names_the_offset():
         damaged[at] ^= 0x40
         start = max(start for start in STARTS if start <= at)
         with pytest.raises(JournalError) as raised:
-            decode(bytes(damaged), name="run/journal")
+            tuple(RecordStream(bytes(damaged), name="run/journal"))
         assert raised.value.offset == start
         assert "run/journal is damaged" in str(raised.value)
         assert f"record {STARTS.index(start)} " in str(raised.value)
@@ -95,15 +96,15 @@ def test_a_byte_flipped_in_the_last_record_drops_it():
     for at in range(STARTS[-2], len(WHOLE)):
         damaged = bytearray(WHOLE)
         damaged[at] ^= 0x01
-        decoded = decode(bytes(damaged))
-        assert decoded.records == tuple(RECORDS[:-1])
+        decoded = RecordStream(bytes(damaged))
+        assert tuple(decoded) == tuple(RECORDS[:-1])
         assert decoded.dropped_bytes > 0
 
 
 @pytest.mark.parametrize("data", [b"splitbrain journal 2\n", b"\0x", MAGIC[:-1]])
 def test_what_is_no_journal_is_refused(data: bytes):
     with pytest.raises(JournalError, match="x is not a journal"):
-        decode(data, name="x")
+        tuple(RecordStream(data, name="x"))
 
 
 @pytest.mark.parametrize("data", [b"", b"\0" * 100])
@@ -111,7 +112,7 @@ def test_an_empty_journal_is_reported(data: bytes):
     with pytest.raises(
         JournalError, match=r"x is empty: its writer ended before it recorded anything$"
     ):
-        decode(data, name="x")
+        tuple(RecordStream(data, name="x"))
 
 
 @pytest.mark.parametrize(
@@ -137,11 +138,12 @@ def test_a_length_that_lies_is_no_record():
 
 @given(st.binary(max_size=200))
 def test_any_bytes_behind_the_records_are_dropped_or_refused_but_never_believed(tail: bytes):
+    decoded = RecordStream(WHOLE + tail)
     try:
-        decoded = decode(WHOLE + tail)
+        records = tuple(decoded)
     except JournalError:
         return
-    assert decoded.records == tuple(RECORDS)
+    assert records == tuple(RECORDS)
     assert decoded.dropped_bytes == len(tail.rstrip(b"\0"))
 
 

@@ -79,7 +79,7 @@ class Clients:
     def write(self, value: str = "") -> list[Operation]:
         self._workers.run(limit(repeat(once("write", None, value)), 100))
         with self._journal.lock:  # a cancelled client may be writing the note on its late answer
-            records = read_journal(self._path).records
+            records = read_journal(self._path)
         history = [*from_journal(records).history]
         new, self._seen = history[self._seen :], len(history)
         return new

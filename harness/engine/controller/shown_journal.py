@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from splitbrain.core.journal import Record, read_record
-from splitbrain.engine.store.journal_file import Journal, encode_masked
+from splitbrain.engine.store.journal_file import Journal
 
 
 class RecordMonitor(Protocol):
@@ -13,16 +13,13 @@ class RecordMonitor(Protocol):
         """Called under the journal's lock: an operation is shown before its client gets it."""
 
 
-class ShownJournal:
+class ShownJournal(Journal):
     """Passes each record to a monitor once it is written."""
 
     def __init__(self, journal: Journal, monitor: RecordMonitor) -> None:
         self._journal = journal
         self._monitor = monitor
         self.lock = journal.lock
-
-    def append(self, record: Record) -> int:
-        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         index = self._journal.append_frame(frame, kind)

@@ -23,13 +23,11 @@ from splitbrain.core.journal import (
     MARK,
     PAYLOAD_LIMIT,
     Complete,
-    Decoded,
     FaultEvent,
     Note,
     Phase,
     Record,
     RecordStream,
-    decode,
     encode,
     read_record,
 )
@@ -65,7 +63,11 @@ class Journal(Protocol):
     lock: threading.Lock
 
     def append(self, record: Record) -> int:
-        """Write a record and return its index. Raises: StoreError."""
+        """Write a record and return its index.
+
+        Raises: StoreError when the disk is full, ValueError for a record that is too large.
+        """
+        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         """Write a record encoded by `encode`, and return its index. Raises: StoreError."""
@@ -74,7 +76,7 @@ class Journal(Protocol):
         """Accept no more records. Raises: StoreError."""
 
 
-class JournalWriter:
+class JournalWriter(Journal):
     """Appends records to a new file; callers hold `lock`.
 
     When the disk is full, or the journal has reached its limit, it keeps what it has. No new
@@ -111,13 +113,6 @@ class JournalWriter:
             raise
         self._map[: len(MAGIC)] = MAGIC
         self._used = len(MAGIC)
-
-    def append(self, record: Record) -> int:
-        """Write a record and return its index; the caller holds the lock.
-
-        Raises: StoreError when the disk is full, ValueError for a record that is too large.
-        """
-        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         """Write a record encoded by `encode`, and return its index."""
@@ -241,17 +236,13 @@ def append_to_finished(path: Path, record: Record) -> None:
         raise _make_store_error(path, "extend", error) from error
 
 
-class MemoryJournal:
+class MemoryJournal(Journal):
     """A journal in memory, with the same bytes as a file would have."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.data = bytearray(MAGIC)
         self._count = 0
-
-    def append(self, record: Record) -> int:
-        """Append a record and return its index. Raises: ValueError for one that is too large."""
-        return self.append_frame(encode_masked(record), type(record))
 
     def append_frame(self, frame: bytes, kind: type[Record]) -> int:
         """Append a record encoded by `encode`, and return its index."""
@@ -263,8 +254,8 @@ class MemoryJournal:
     def close(self) -> None:
         """Do nothing: there is no file."""
 
-    def read(self) -> Decoded:
-        return decode(bytes(self.data))
+    def read(self) -> tuple[Record, ...]:
+        return tuple(RecordStream(bytes(self.data)))
 
     def read_from(self, offset: int) -> tuple[tuple[Record, ...], int]:
         """Return the records from a byte offset on (0: from the start), and the next offset."""
@@ -288,17 +279,11 @@ class JournalReader:
         Raises: StoreError when the file cannot be read, JournalError when it is not a journal.
         """
         try:
-            file = os.open(self._path, os.O_RDONLY | os.O_CLOEXEC)
+            with self._path.open("rb", buffering=0) as file:
+                offset = offset or self._skip_magic(file.fileno())
+                return self._records(file.fileno(), offset)
         except OSError as error:
             raise _make_store_error(self._path, "read", error) from error
-        try:
-            if offset == 0:
-                offset = self._skip_magic(file)
-            return self._records(file, offset)
-        except OSError as error:
-            raise _make_store_error(self._path, "read", error) from error
-        finally:
-            os.close(file)
 
     def _skip_magic(self, file: int) -> int:
         magic = os.pread(file, len(MAGIC), 0)
@@ -329,7 +314,7 @@ class JournalReader:
             size = min(size * 4, FRAME.size + PAYLOAD_LIMIT)
 
 
-def read_journal(path: Path) -> Decoded:
+def read_journal(path: Path) -> tuple[Record, ...]:
     """Read a whole journal, even if its writer died.
 
     Raises: StoreError when the file cannot be read, JournalError when it is not a journal or is
@@ -339,7 +324,7 @@ def read_journal(path: Path) -> Decoded:
         data = read_regular(path, JOURNAL_LIMIT_BYTES)
     except UsageError as error:
         raise StoreError(str(error)) from error
-    return decode(data, name=str(path))
+    return tuple(RecordStream(data, str(path)))
 
 
 def read_evidence(path: Path) -> tuple[Evidence, int]:

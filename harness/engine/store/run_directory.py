@@ -29,7 +29,7 @@ from splitbrain.analysis.recovery import legacy
 from splitbrain.core.errors import JournalError, StoreError, UsageError
 from splitbrain.core.evidence import Evidence, Log, Message, Trace, from_journal
 from splitbrain.core.fault import ResolvedFault, Schedule
-from splitbrain.core.journal import Decoded, FaultEvent, JournalSource
+from splitbrain.core.journal import FaultEvent, JournalSource, Record
 from splitbrain.core.names import file_name
 from splitbrain.core.plan_migration import StoredSwitches, migrate_plan, read_switches
 from splitbrain.core.run import Plan, PlannedOperation
@@ -117,7 +117,7 @@ class RunDirectory:
     def create_journal(self) -> JournalWriter:
         return JournalWriter(self.journal_path)
 
-    def read_journal(self) -> Decoded:
+    def read_journal(self) -> tuple[Record, ...]:
         return read_journal(self.journal_path)
 
     def read_evidence(self) -> Evidence:
@@ -264,11 +264,11 @@ class MemoryRun:
     def create_journal(self) -> MemoryJournal:
         return self.journal
 
-    def read_journal(self) -> Decoded:
+    def read_journal(self) -> tuple[Record, ...]:
         return self.journal.read()
 
     def read_evidence(self) -> Evidence:
-        return from_journal(self.read_journal().records)
+        return from_journal(self.read_journal())
 
     def journal_bytes(self) -> bytes:
         return bytes(self.journal.data)

@@ -109,7 +109,7 @@ def survey_files(
     """Survey a stored run whose plan had `records_files`. span_ns: the only time to crash in."""
     stored = load_run(run)
     assert stored.plan is not None
-    journal = RunDirectory(run).read_journal().records
+    journal = RunDirectory(run).read_journal()
     recording = FileRecording(problem="the run has ended early")
     if (run / RECORDING_FILE).exists():
         recording = msgspec.msgpack.decode((run / RECORDING_FILE).read_bytes(), type=FileRecording)

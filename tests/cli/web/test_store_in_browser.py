@@ -100,7 +100,7 @@ def test_page_of_a_running_run_updates_itself(browser, address, store):
     run.path.mkdir()
     for name in ("plan.json", "checkers.json", "facts.json"):
         shutil.copy(done / name, run.path / name)
-    records = RunDirectory(done).read_journal().records
+    records = RunDirectory(done).read_journal()
     journal = run.create_journal()
     with run.under_way():
         for record in records[: len(records) // 2]:

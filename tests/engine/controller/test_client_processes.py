@@ -119,7 +119,7 @@ def test_a_process_that_is_killed_leaves_one_unknown_and_another_goes_on(
     finally:
         interpreter.close()
         journal.close()
-    evidence = from_journal(read_journal(tmp_path / "journal").records)
+    evidence = from_journal(read_journal(tmp_path / "journal"))
     operations = list(evidence.history or ())
     lost = [op for op in operations if op.outcome is Outcome.INFO]
     assert len(operations) == 400 + delivered.assignment.concurrency
@@ -142,7 +142,7 @@ def test_clients_of_a_process_share_a_processor_and_their_programs_do_not(
     finally:
         interpreter.close()
         journal.close()
-    records = read_journal(tmp_path / "journal").records
+    records = read_journal(tmp_path / "journal")
     found = [record.result for record in records if isinstance(record, Complete)]
     allowed = sorted(os.sched_getaffinity(0))
     assert all(policies == [os.SCHED_BATCH, os.SCHED_OTHER] for policies, _, _ in found)
@@ -160,7 +160,7 @@ def test_programs_of_a_client_that_hangs_end_with_all_that_they_began(
     interpreter.run(sequence(once("write", None, "begin"), once("write", None, "hang")))
     interpreter.close()
     journal.close()
-    records = read_journal(tmp_path / "journal").records
+    records = read_journal(tmp_path / "journal")
     begun, hung = (record for record in records if isinstance(record, Complete))
     assert (begun.outcome, hung.outcome) == ("ok", "info")
     deadline_s = time.monotonic() + DEADLINE_S
@@ -363,7 +363,7 @@ def test_messages_of_several_processes_merge_into_a_valid_journal(
         interpreter = made(journal=journal, program=Peers(), nodes=("a", "b"))
         interpreter.run(limit(repeat(once("write", 1, 2)), 40))
         interpreter.close()
-    records = journal.read().records
+    records = journal.read()
     require_written_by_one(records, concurrency)
     ends = {record.invoke: record for record in records if isinstance(record, Complete)}
     late = {
@@ -395,4 +395,4 @@ def test_the_journal_of_a_single_process_is_valid_too() -> None:
     interpreter = Interpreter(journal=journal, client_factory=Client, nodes=("a",), concurrency=4)
     interpreter.run(limit(repeat(once("write", 1, 2)), 200))
     interpreter.close()
-    require_written_by_one(journal.read().records, 4)
+    require_written_by_one(journal.read(), 4)

@@ -12,7 +12,7 @@ from splitbrain.core.journal import (
     Invoke,
     Note,
     Phase,
-    decode,
+    RecordStream,
     decode_except_operations,
     encode,
 )
@@ -60,8 +60,8 @@ def test_where_either_was_changed_the_journal_counts(run, name):
     else:
         file.write_bytes(b"PAR1")
     evidence = load_run(run.path).evidence
-    journal = decode(run.journal_path.read_bytes())
-    assert values(evidence) == values(from_journal(journal.records))
+    journal = RecordStream(run.journal_path.read_bytes())
+    assert values(evidence) == values(from_journal(journal))
 
 
 def test_columns_of_another_run_are_not_believed(run, tmp_path):
@@ -79,7 +79,7 @@ def test_the_quick_reading_agrees_or_gives_up(records, position, new):
     data[position : position + len(new)] = new
     quick = decode_except_operations(bytes(data))
     if quick is not None:
-        whole = enumerate(decode(bytes(data)).records)
+        whole = enumerate(RecordStream(bytes(data)))
         assert quick.records == tuple(
             (index, item) for index, item in whole if not isinstance(item, (Invoke, Complete))
         )

@@ -18,7 +18,7 @@ from splitbrain.core.client import ClientFactory, Fail, Info, Ok, Reply
 from splitbrain.core.errors import ContractError, HarnessError, StoreError, UsageError
 from splitbrain.core.evidence import Evidence, from_journal
 from splitbrain.core.generator import PENDING, Context, Event, Generator, Invocation, Pending
-from splitbrain.core.journal import Invoke, Record
+from splitbrain.core.journal import Invoke, Record, RecordStream
 from splitbrain.core.operation import REGISTER, Operation, Outcome
 from splitbrain.core.randomness import Keyed
 from splitbrain.engine.controller.clients import interpreter as interpreter_module
@@ -26,7 +26,7 @@ from splitbrain.engine.controller.clients.client_process import Assignment, serv
 from splitbrain.engine.controller.clients.event_interpreter import OPEN_PAUSE_S
 from splitbrain.engine.controller.clients.interpreter import Interpreter
 from splitbrain.engine.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
-from splitbrain.engine.store.journal_file import JournalWriter, read_journal
+from splitbrain.engine.store.journal_file import JournalWriter
 from splitbrain.generators import (
     delay,
     each_worker,
@@ -150,9 +150,10 @@ class Bench:
 
     def records(self) -> tuple[Record, ...]:
         with self.journal.lock:  # a client that answers late may be writing its note
-            decoded = read_journal(self.path)
+            decoded = RecordStream(self.path.read_bytes())
+        records = tuple(decoded)
         assert decoded.dropped_bytes == 0
-        return decoded.records
+        return records
 
     def evidence(self) -> Evidence:
         return from_journal(self.records())

@@ -50,8 +50,8 @@ def test_what_was_appended_is_read_back_in_order_with_its_index(tmp_path: Path):
     records = some_records(500)
     assert [append(writer, record) for record in records] == list(range(501))
     writer.close()
-    decoded = read_journal(tmp_path / "journal")
-    assert decoded.records == tuple(records)
+    decoded = RecordStream((tmp_path / "journal").read_bytes())
+    assert tuple(decoded) == tuple(records)
     assert decoded.dropped_bytes == 0
 
 
@@ -67,8 +67,8 @@ def test_closing_cuts_the_file_to_the_length_used(tmp_path: Path):
 def test_an_unclosed_journal_reads_the_same(tmp_path: Path):
     writer = JournalWriter(tmp_path / "journal")
     append(writer, note("one"))
-    decoded = read_journal(tmp_path / "journal")
-    assert decoded.records == (note("one"),)
+    decoded = RecordStream((tmp_path / "journal").read_bytes())
+    assert tuple(decoded) == (note("one"),)
     assert decoded.dropped_bytes == 0
     writer.close()
 
@@ -85,7 +85,7 @@ def test_appending_after_close_is_refused(tmp_path: Path):
     for record in (note("late"), Phase(name="late", time_ns=1)):
         with pytest.raises(StoreError, match="closed"):
             append(writer, record)
-    assert read_journal(tmp_path / "journal").records == ()
+    assert read_journal(tmp_path / "journal") == ()
 
 
 def test_it_grows_over_many_chunks_and_over_records_larger_than_one(
@@ -97,7 +97,7 @@ def test_it_grows_over_many_chunks_and_over_records_larger_than_one(
     for record in records * 3:
         append(writer, record)
     writer.close()
-    assert read_journal(tmp_path / "journal").records == tuple(records * 3)
+    assert read_journal(tmp_path / "journal") == tuple(records * 3)
 
 
 def test_a_reader_follows_while_it_is_written(tmp_path: Path):
@@ -178,8 +178,8 @@ def test_the_mark_of_a_record_is_written_last(tmp_path: Path):
     frame = encode(note("torn"))
     for mark in (b"\0\0", frame[:1] + b"\0"):
         path.write_bytes(whole + mark + frame[2:])
-        decoded = read_journal(path)
-        assert decoded.records == (note("whole"),)
+        decoded = RecordStream(path.read_bytes())
+        assert tuple(decoded) == (note("whole"),)
         assert decoded.dropped_bytes > 0
 
 
@@ -258,10 +258,11 @@ def check_filled(path: Path, lines: list[str], reason: str) -> None:
     assert reason in lines[0]
     assert str(path) in lines[0]
     assert "--store" in lines[0]
-    decoded = read_journal(path)
+    decoded = RecordStream(path.read_bytes())
+    records = tuple(decoded)
     assert decoded.dropped_bytes == 0
-    assert decoded.records[-1] == Phase(name="down", time_ns=5)
-    history = from_journal(decoded.records).history
+    assert records[-1] == Phase(name="down", time_ns=5)
+    history = from_journal(records).history
     assert history is not None
     assert len(history) == int(lines[4])
     assert sum(op.outcome is Outcome.OK for op in history) == 50
@@ -289,7 +290,7 @@ def test_at_its_limit_it_keeps_what_it_has_and_operations_and_faults_still_end(
     append(writer, Phase(name="done", time_ns=3))
     writer.close()
     assert limit * 0.9 < (tmp_path / "journal").stat().st_size <= limit
-    history = from_journal(read_journal(tmp_path / "journal").records).history
+    history = from_journal(read_journal(tmp_path / "journal")).history
     assert history is not None
     assert len(history) == len(begun)
     assert sum(op.outcome is Outcome.OK for op in history) == 50
@@ -362,8 +363,7 @@ def test_kill_9_leaves_every_record_up_to_the_last_and_open_operations_are_info(
             assert child.stdout.readline() == "running\n"
         finally:
             child.send_signal(signal.SIGKILL)
-    decoded = read_journal(path)
-    history = from_journal(decoded.records).history
+    history = from_journal(read_journal(path)).history
     assert history is not None
     assert len(history) >= 2000
     open_ones = [op for op in history if op.complete_index is None]

@@ -129,7 +129,7 @@ class Stage:
 
     def records(self) -> tuple[Record, ...]:
         with self.journal.lock:  # the scheduler may be writing
-            return read_journal(self.path).records
+            return read_journal(self.path)
 
     def events(self) -> list[FaultEvent]:
         return [record for record in self.records() if isinstance(record, FaultEvent)]

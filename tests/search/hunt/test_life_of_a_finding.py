@@ -55,7 +55,7 @@ class PowerCut:
 
 
 def power_cuts(run: Path) -> list[PowerCut]:
-    records = read_journal(run / "journal").records
+    records = read_journal(run / "journal")
     origin_ns = next(it.time_ns for it in records if isinstance(it, Phase) and it.name == "main")
     events = [record for record in records if isinstance(record, FaultEvent)]
     begun_ns = {it.fault: it.time_ns for it in events if it.state is FaultState.INJECTING}

@@ -94,7 +94,7 @@ class FileRecorder:
     def _find_write(self) -> Invoke | None:
         experiment = self.run.experiment
         meanings = Meanings.of(experiment.facts)
-        records = self.run.directory.read_journal().records
+        records = self.run.directory.read_journal()
         for record in records if experiment.has_workload else ():
             if isinstance(record, Complete) and record.outcome == "ok":
                 invoke = records[record.invoke]

@@ -240,7 +240,7 @@ class CrashSteps:
         if self._screen is None:
             return
         assert run.experiment.script is not None
-        evidence = replace(from_journal(self._screen.read().records), facts=run.collect_facts())
+        evidence = replace(from_journal(self._screen.read()), facts=run.collect_facts())
         logs = tuple(self.read_new_logs())
         if self._recoveries[-1].first_exit is None:  # which the logs would show as a crash
             evidence = replace(evidence, logs=logs)
