@@ -176,17 +176,12 @@ class KeyedWorkload[P: msgspec.Struct](Workload, ABC):
 
     def _choose_final_checkers(self, load: Load) -> Sequence[Checker]:
         """Return the checker of the final state if this load should have one, or an empty list."""
-        checker = self.make_final_checker(load) if self._may_check_final_state(load) else None
-        return [] if checker is None else [checker]
-
-    def _may_check_final_state(self, load: Load) -> bool:
         has_eventual_registers = self.checker is None and self.level(load) == "eventual"
-        if has_eventual_registers:
-            return True
-
         # The parent's final checker might not fit a user's subclass with another data type.
-        members_defined_by_user = list_user_defined_names(self)
-        return _DATA_TYPE_MEMBERS.isdisjoint(members_defined_by_user)
+        keeps_data_type = _DATA_TYPE_MEMBERS.isdisjoint(list_user_defined_names(self))
+        may_check = has_eventual_registers or keeps_data_type
+        checker = self.make_final_checker(load) if may_check else None
+        return [] if checker is None else [checker]
 
     def level(self, load: Load) -> str | None:
         if self.level_parameter is None:

@@ -12,11 +12,11 @@ import msgspec
 from splitbrain.core.client import ClientFactory, Fail
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.evidence import NO_WORKLOAD
-from splitbrain.core.generator import PENDING, Context, Event, Generator
+from splitbrain.core.generator import PENDING, Context, Generator
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Checker
 from splitbrain.core.workload import Floor, Load
-from splitbrain.generators.base import Step
+from splitbrain.generators.base import Steady, Step
 from splitbrain.workloads.shared.workload import Workload
 
 
@@ -47,14 +47,11 @@ class NoWorkload(Workload):
         return nullcontext(_UnusedClient)
 
 
-class _Idle:
+class _Idle(Steady, frozen=True):
     """A generator that never has an operation, and never ends."""
 
     def step(self, context: Context) -> Step:
         return PENDING, self
-
-    def update(self, context: Context, event: Event) -> Generator:
-        return self
 
 
 class _UnusedClient:

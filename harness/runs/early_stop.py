@@ -88,27 +88,23 @@ class EarlyStop(Control):
     journal: JournalStream
     say: Callable[[str], None]
     """Called with the reason."""
-    every: int
-    """In virtual time, the journal is read once in this many calls of `stopped`, so that the moment
-    of the stop is reproducible. In real time this is 0, and `look` reads the journal."""
+    is_virtual_time: bool
+    """If so, calls of `stopped` decide when the journal is read, so that the moment of the stop is
+    reproducible. In real time, `look` reads the journal."""
     _calls: int = 0
-
-    @property
-    def _is_virtual_time(self) -> bool:
-        return self.every != 0
 
     @property
     def stopped(self) -> bool:
         """True once a stop was requested, or the journal proved a violation."""
-        if self._is_virtual_time:
+        if self.is_virtual_time:
             self._calls += 1
-            if self._calls % self.every == 0:
+            if self._calls % _CALLS_PER_READ == 0:
                 self._check_journal()
         return self._stop.is_set()
 
     def look(self) -> None:
         """Check the journal of a run in real time. `execute.py` calls this while the run lasts."""
-        if not self._is_virtual_time:
+        if not self.is_virtual_time:
             self._check_journal()
 
     def _check_journal(self) -> None:
@@ -130,7 +126,7 @@ def make_early_stop(
     return EarlyStop(
         journal=_make_journal_stream(experiment, run.follow_journal()),
         say=say,
-        every=_CALLS_PER_READ if experiment.cluster.cluster_kind.is_simulated else 0,
+        is_virtual_time=experiment.cluster.cluster_kind.is_simulated,
     )
 
 

@@ -126,7 +126,6 @@ class _Components:
     """The workload as the catalog returns it."""
     workload: Workload
     """The workload as it runs, which is `named_workload` after `_wrap_workload`."""
-    workload_has_own_clients: bool
     supported_operations: Vocabulary
     text_settings: sizes.ValueSettings | None
     """How texts are written; None if the run writes integers."""
@@ -227,7 +226,6 @@ def _create_components(plan: Plan) -> _Components:
         system=system,
         cluster=cluster,
         named_workload=workload,
-        workload_has_own_clients=_brings_own_clients(workload),
         supported_operations=replace(vocabulary, has_texts=text_settings is not None),
         workload=_wrap_workload(workload, plan, cluster, readers),
         nemeses=nemeses,
@@ -241,21 +239,21 @@ def _create_components(plan: Plan) -> _Components:
     )
 
 
-def _brings_own_clients(workload: Workload) -> bool:
-    """Return whether a workload has clients of its own. Most use those of the system."""
-    return bool(implemented(workload.clients))
-
-
 def _choose_operations(
     plan: Plan, system: System, workload: Workload, cluster: Cluster
 ) -> Vocabulary:
     """Return the operations of a workload that its clients support."""
-    if _brings_own_clients(workload):
+    # Most workloads use the clients of the system, but some bring their own.
+    if implemented(workload.clients):
         vocabulary = workload.vocabulary
     else:
         vocabulary = select_supported_operations(workload, system, cluster)
     require_final_read(workload, vocabulary)
-    _require_one_process_if_shared(plan, system, cluster, vocabulary)
+
+    has_several_processes = plan.client_processes != 1 and not cluster.cluster_kind.is_simulated
+    if has_several_processes and clients_share_memory(system, workload, vocabulary):
+        message = f"the clients of {system.name} share memory in the workload {plan.workload}"
+        raise UsageError(message, advice="leave --client-processes out")
     return vocabulary
 
 
@@ -286,7 +284,7 @@ def _choose_traffic(components: _Components) -> _Traffic:
         vocabulary = vocabulary.with_functions(added)
         load = replace(load, functions=frozenset(vocabulary.functions))
 
-    if components.workload_has_own_clients:
+    if implemented(components.named_workload.clients):
         components.named_workload.precheck(load, cluster)
     return _Traffic(
         load=load,
@@ -340,14 +338,7 @@ def _collect_facts(
         facts[CHECKED_LEVEL_FACT] = traffic.level.to_value()
     facts |= components.contention_facts
     facts |= make_objective_facts(plan, components.system, traffic.vocabulary)
-    facts |= _make_plan_facts(
-        plan,
-        components.system,
-        workload,
-        components.cluster,
-        components.text_settings,
-        added=traffic.added_operations,
-    )
+    facts |= _make_plan_facts(components, traffic)
 
     # `_wrap_workload` chose new keys if earlier runs may have left data. With a user's workload,
     # the report then names that data as a possible cause of an anomaly.
@@ -385,7 +376,7 @@ def _make_experiment(
         workload=components.workload,
         has_users_workload=has_users_workload,
         tolerates_old_data=tolerates_old_data,
-        workload_with_clients=named_workload if components.workload_has_own_clients else None,
+        workload_with_clients=named_workload if implemented(named_workload.clients) else None,
         vocabulary=traffic.vocabulary,
         load=traffic.load,
         values=components.text_settings,
@@ -442,35 +433,26 @@ def _find_missing_data(checkers: Sequence[Checker], evidence: Evidence) -> Missi
     return missing_data(checkers, evidence)
 
 
-def _make_plan_facts(
-    plan: Plan,
-    system: System,
-    workload: Workload,
-    cluster: Cluster,
-    values: sizes.ValueSettings | None,
-    *,
-    added: Collection[str],
-) -> Mapping[str, Value]:
+def _make_plan_facts(components: _Components, traffic: _Traffic) -> Mapping[str, Value]:
     """Return the settings of the run that checkers need to know.
 
     Facts must be plain values, so structs are converted by a round trip through JSON.
-
-    values: the settings for writing texts, or None if the run writes integers.
-    added: the operations that the run has besides those that its workload declares.
     """
+    plan = components.plan
+    cluster = components.cluster
+    workload = components.workload
     facts = {**declaration_facts(workload.vocabulary)}
-    if added:
-        facts[ADDED_OPERATIONS] = [*added]
-    if values is not None:
-        facts[sizes.FACT] = json.decode(json.encode(values))
-    replays_operations = plan.operations is not None
-    if plan.rate_hz and not replays_operations:
-        facts["rate_hz"] = plan.rate_hz
-    # No retries can be added to fixed operations.
-    if not replays_operations:
+    if traffic.added_operations:
+        facts[ADDED_OPERATIONS] = [*traffic.added_operations]
+    if components.text_settings is not None:
+        facts[sizes.FACT] = json.decode(json.encode(components.text_settings))
+    # Fixed operations have no rate, and no retries can be added to them.
+    if plan.operations is None:
+        if plan.rate_hz:
+            facts["rate_hz"] = plan.rate_hz
         timeout_s = float(plan.operation_timeout_s)
         facts[RETRIES_FACT] = {"timeout_s": timeout_s, "samples": True, "samples_load": True}
-    quorum = _make_quorum(plan, system, cluster, workload.vocabulary)
+    quorum = _make_quorum(plan, components.system, cluster, workload.vocabulary)
     facts[QUORUM] = json.decode(json.encode(quorum))
     overrides_final_read = workload.final_read != Workload.final_read
     if overrides_final_read:
@@ -542,17 +524,6 @@ def create_cluster_with_roles(
 def clients_share_memory(system: System, workload: Workload, vocabulary: Vocabulary) -> bool:
     """Return whether the clients of a run must be in one process."""
     return bool(implemented(workload.clients) or system.clients_share(vocabulary))
-
-
-def _require_one_process_if_shared(
-    plan: Plan, system: System, cluster: Cluster, vocabulary: Vocabulary
-) -> None:
-    """Refuse several client processes if the clients share memory."""
-    if plan.client_processes == 1 or cluster.cluster_kind.is_simulated:
-        return
-    if clients_share_memory(system, catalog.workload(plan.workload), vocabulary):
-        message = f"the clients of {system.name} share memory in the workload {plan.workload}"
-        raise UsageError(message, advice="leave --client-processes out")
 
 
 def _require_limits(plan: Plan) -> None:

@@ -30,7 +30,7 @@ from splitbrain.catalog.contracts import plugin_code
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.effects import STOPPING_EFFECTS, Effect, declared_effects
 from splitbrain.core.episode import Episodes, failover_s
-from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule
+from splitbrain.core.fault import BRANCH, After, At, DrawContext, Fault, Schedule, rename_reference
 from splitbrain.core.nemesis import Nemesis, by_kind
 from splitbrain.core.plugin import implemented, implements
 from splitbrain.core.roles import require_role, split_aim
@@ -243,10 +243,8 @@ def draw_faults_after_branch(
             start = structs.replace(start, fault=f"later-{start.fault}")
         elif start.after is not None:  # it waits for a condition, after another fault
             start = structs.replace(start, after=f"later-{start.after}")
-        if isinstance(target := fault.target, dict):
-            # A target such as {"same": ID} refers to the nodes of another fault.
-            references = target.keys() & {"same", "others"}
-            target = target | {name: f"later-{target[name]}" for name in references}
+        # A target such as {"same": ID} refers to the nodes of another fault.
+        target = rename_reference(fault.target, lambda name: f"later-{name}")
         return structs.replace(fault, id=f"later-{fault.id}", start=start, target=target)
 
     return Schedule(tuple(map(postpone, faults)))
