@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -150,23 +150,14 @@ _FAILED_CAS = click.option(
 def check(
     paths: tuple[Path, ...],
     checkers: tuple[str, ...],
-    model: str | None,
-    consistency: str | None,
-    failed_cas: str | None,
     *,
     store: Path,
     initial: str | None,
-    preloaded: bool | None,
     missing: str | None,
     fields: tuple[str, ...],
-    written: str | None,
-    deleted: str | None,
-    errors: str | None,
-    final_reads: str | None,
     merge: bool | None,
     time_s: float | None,
     memory_mb: int | None,
-    minimize: bool,
     parameters: tuple[str, ...],
     workers: int | None,
     dask: str | None,
@@ -174,6 +165,7 @@ def check(
     junit: Path | None,
     verbose: bool,
     as_json: bool,
+    **plain_options: Any,  # noqa: ANN401 - fields of `CheckOptions` that need no parsing
 ) -> int:
     """Check stored runs, or histories from Jepsen, JSON, CSV and other files; - reads stdin."""
     from splitbrain.catalog import resolve_checker  # noqa: PLC0415
@@ -188,20 +180,12 @@ def check(
         leave_program_network()
     options = CheckOptions(
         checkers=tuple(map(resolve_checker, listed_names(checkers, "--checker"))),
-        model=model,
-        consistency=consistency,
-        failed_cas=failed_cas,
-        preloaded=preloaded,
         missing=None if missing is None else canonical(json_or_text(missing, "--missing")),
         fields={name: str(meaning) for name, meaning in named_values("--field", fields).items()},
-        written=written,
-        errors=errors,
-        deleted=deleted,
-        final_reads=final_reads,
-        minimize=minimize,
         parameters=named_values("--parameter", parameters),
         facts={} if initial is None else {"initial": json_or_text(initial, "--initial")},
         limits=Limits(time_s=time_s, memory_mb=memory_mb),
+        **plain_options,
     )
     require_options(options)
     results = Results(as_json=as_json, summary=summary, junit=junit, verbose=verbose)

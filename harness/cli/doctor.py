@@ -14,7 +14,7 @@ from splitbrain import catalog
 from splitbrain.checkers.registers.porcupine.helper import ensure_helper, helper_status
 from splitbrain.cli import completion
 from splitbrain.cli.examples import examples
-from splitbrain.cli.options import STORE, Names, cluster_values
+from splitbrain.cli.options import STORE, Names, cluster_values, yes_option
 from splitbrain.cli.output import console, ignoring_closed_pipe
 from splitbrain.cluster.embedded import cluster as embedded
 from splitbrain.cluster.embedded.network_namespace import leave_program_network
@@ -161,13 +161,7 @@ def install_missing(
     is_flag=True,
     help="Install missing packages, build the Porcupine helper, and for --cluster vagrant the box.",
 )
-@click.option(
-    "--yes",
-    is_flag=True,
-    expose_value=False,
-    callback=lambda _context, _option, yes: yes and os.environ.update(SPLITBRAIN_YES="1"),
-    help="With --fix, do not ask before adding a package repository.",
-)
+@yes_option("With --fix, do not ask before adding a package repository.")
 @click.option(
     "--system",
     "systems",

@@ -59,6 +59,17 @@ def file_option(name: str, metavar: str, text: str) -> Decorator:
     return click.option(f"--{name}", type=kind, metavar=metavar, help=text)
 
 
+def yes_option(text: str) -> Decorator:
+    """Return the option `--yes`, which answers the question that its help text names."""
+    return click.option(
+        "--yes",
+        is_flag=True,
+        expose_value=False,  # no part of a plan: consent is not stored with a run
+        callback=lambda _context, _option, yes: yes and os.environ.update(SPLITBRAIN_YES="1"),
+        help=text,
+    )
+
+
 CI_FILES = adding(
     file_option(
         "summary",
@@ -140,13 +151,7 @@ TRUST = adding(
         help="Do not ask before using the code, files and hosts named in someone else's run "
         "or schedule.",
     ),
-    click.option(
-        "--yes",
-        is_flag=True,
-        expose_value=False,  # no part of a plan: consent is not stored with a run
-        callback=lambda _context, _option, yes: yes and os.environ.update(SPLITBRAIN_YES="1"),
-        help="Do not ask before faults hit the pods of a Kubernetes cluster.",
-    ),
+    yes_option("Do not ask before faults hit the pods of a Kubernetes cluster."),
 )
 """Options that skip confirmation prompts. The decorated command receives the argument `trust`,
 while `--yes` only sets an environment variable."""

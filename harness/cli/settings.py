@@ -124,10 +124,10 @@ class SettableCommand(click.Command):
             formatter.write_text(summary)
         formatter.write_paragraph()
         formatter.write_text(self.epilog or "")
-        write_options(ctx, formatter, _changed_defaults(ctx))
+        defaults, names_by_source = _read_changed_defaults(ctx)
+        write_options(ctx, formatter, defaults)
         origins = [
-            f"Set by {source}: {', '.join(names)}"
-            for source, names in _group_defaults_by_source(self, ctx)
+            f"Set by {source}: {', '.join(names)}" for source, names in names_by_source.items()
         ]
         sources = (
             "Defaults: each option has a variable, such as SPLITBRAIN_TIME_LIMIT, and a setting, "
@@ -322,29 +322,18 @@ def _unset(context: click.Context, name: str) -> None:
     context.set_parameter_source(name, ParameterSource.DEFAULT)
 
 
-def _changed_defaults(context: click.Context) -> Mapping[str, str]:
-    """Return the values that variables or the file set, by the name of the option."""
-    changed = {}
-    for option in _list_settable_options(context.command):
-        value, source = option.consume_value(context, {})
-        if source in (ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP):
-            changed[_setting_name(option)] = (
-                ",".join(value) if isinstance(value, tuple) else str(value)
-            )
-    return changed
-
-
-def _group_defaults_by_source(
-    command: click.Command, context: click.Context
-) -> Iterable[tuple[str, list[str]]]:
-    """Return each source of defaults with the variables or settings that it has, for `--help`."""
+def _read_changed_defaults(context: click.Context) -> tuple[dict[str, str], dict[str, list[str]]]:
+    """Return what variables or the file set: each option's value, and each source's names."""
+    defaults = {}
     names_by_source: dict[str, list[str]] = {}
-    for option in _list_settable_options(command):
-        _, source = option.consume_value(context, {})
+    for option in _list_settable_options(context.command):
+        name = _setting_name(option)
+        value, source = option.consume_value(context, {})
         if source is ParameterSource.ENVIRONMENT:
             names_by_source.setdefault("the environment", []).append(variable_of(option))
-        if source is ParameterSource.DEFAULT_MAP:
-            names_by_source.setdefault(str(context.meta[_FILE_READ]), []).append(
-                _setting_name(option)
-            )
-    return names_by_source.items()
+        elif source is ParameterSource.DEFAULT_MAP:
+            names_by_source.setdefault(str(context.meta[_FILE_READ]), []).append(name)
+        else:
+            continue
+        defaults[name] = ",".join(value) if isinstance(value, tuple) else str(value)
+    return defaults, names_by_source
