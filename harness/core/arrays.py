@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from splitbrain.core.columns import Booleans, Integers, order_by
+from splitbrain.core.columns import Booleans, Codes, Integers, order_by
 
 
 def invert_order(order: Integers) -> Integers:
@@ -74,7 +74,7 @@ def split_into_batches(sizes: Integers, limit: int) -> Iterator[slice]:
         done = int(totals[end - 1])
 
 
-def split_by_label(items: Integers, labels: Integers) -> list[Integers]:
+def split_by_label(items: Integers, labels: Integers | Codes) -> list[Integers]:
     """Return the items of each label as an array, in the order of the labels."""
     order = np.argsort(labels, kind="stable")
     borders = np.flatnonzero(np.diff(labels[order])) + 1

@@ -8,6 +8,7 @@ compared by their form, which ignores numbers: "elected in term 3" and "elected 
 same form.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
@@ -60,18 +61,15 @@ class LogForms(msgspec.Struct, frozen=True, kw_only=True):
         runs = 0
         restarts = 0
         at_start = set[int]()
-        later = dict[int, int]()
+        later = Counter[int]()
         for part in parts:
             runs += part.runs
             restarts += part.restarts
             at_start |= part.at_start
-            for form, count in part.later.items():
-                later[form] = later.get(form, 0) + count
+            later.update(part.later)
 
-        if len(later) > UNION_LIMIT:
-            commonest_first = sorted(later.items(), key=lambda entry: -entry[1])
-            later = dict(commonest_first[: UNION_LIMIT // 2])
-        return cls(runs=runs, restarts=restarts, at_start=frozenset(at_start), later=later)
+        kept = dict(later.most_common(UNION_LIMIT // 2)) if len(later) > UNION_LIMIT else {**later}
+        return cls(runs=runs, restarts=restarts, at_start=frozenset(at_start), later=kept)
 
 
 class OtherRuns(msgspec.Struct, frozen=True, kw_only=True):

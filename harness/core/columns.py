@@ -143,6 +143,14 @@ class CodedColumn(Column):
     def codes(self) -> CodedColumn:
         return self
 
+    def mark_text(self, wanted: str) -> Booleans:
+        """Return a mask of the rows that hold this string."""
+        mask = np.zeros(len(self), np.bool_)
+        for code, text in enumerate(self.dictionary):
+            if from_canonical(text) == wanted:
+                mask |= self.items == code  # far faster than `isin`
+        return mask
+
 
 @dataclass(frozen=True, slots=True)
 class ObjectColumn(Column):

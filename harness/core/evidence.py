@@ -209,9 +209,7 @@ class Message:
     @classmethod
     def from_value(cls, value: Value) -> Message:
         """Read a message from JSON. Raises: ValueError when it is something else."""
-        message: Any = msgspec.convert(value, type=cls)
-        assert isinstance(message, cls)
-        return message
+        return msgspec.convert(value, cls)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import NDArray
 
+from splitbrain.core.arrays import split_by_label
 from splitbrain.core.columns import (
     Booleans,
     CodedColumn,
@@ -168,16 +169,13 @@ class History:
 
     def by_key(self) -> Iterator[tuple[Value, History]]:
         """Yield each key with the history of its operations, in the order of first use."""
-        for rows in _group_equal_rows(self.key.codes()):
+        rows_by_key = split_by_label(np.arange(len(self)), self.key.codes().items)
+        for rows in sorted(rows_by_key, key=lambda rows: int(rows[0])):
             yield self.key.value(int(rows[0])), self.take(rows)
 
     def is_f(self, name: str) -> Booleans:
         """Return the mask of the operations with this `f`."""
-        mask = np.zeros(len(self), np.bool_)
-        for code, text in enumerate(self.f.dictionary):
-            if from_canonical(text) == name:
-                mask |= self.f.items == code  # far faster than `isin`
-        return mask
+        return self.f.mark_text(name)
 
     @property
     def took_effect(self) -> Booleans:
@@ -287,14 +285,6 @@ class History:
             row = int(np.min(rows))
             description = f"process {self.process[row]} {quoted(str(self.f.value(row)))}: {message}"
             raise MalformedHistoryError(description, operation=int(self.invoke_index[row]))
-
-
-def _group_equal_rows(column: CodedColumn) -> list[Integers]:
-    """Return the rows of each value, in the order of first use: b, a, b gives [0, 2] and [1]."""
-    rows_by_code = np.argsort(column.items, kind="stable")
-    group_starts = np.flatnonzero(np.diff(column.items[rows_by_code])) + 1
-    groups = [rows for rows in np.split(rows_by_code, group_starts) if len(rows)]
-    return sorted(groups, key=lambda rows: int(rows[0]))
 
 
 def _find_duplicate_indexes(invoke_indexes: Integers, complete_indexes: Integers) -> Integers:

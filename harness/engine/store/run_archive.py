@@ -63,10 +63,7 @@ def unpack_run(path: Path, store: Path) -> Path:
     """
     try:
         with readable(path), open_regular(path) as file:
-            digest = hashlib.sha256()
-            while block := file.read(1 << 20):
-                digest.update(block)
-
+            digest = hashlib.file_digest(file, "sha256")
             archive = zipfile.ZipFile(file)
             folder = _require_one_run(archive, path)
             name = file_name(folder.name or path.stem)

@@ -604,20 +604,18 @@ def _log_name(node: str, daemon: str) -> str:
 
 
 def _read_messages(file: Path) -> tuple[Message, ...] | None:
-    return tuple(_read_lines(file, "message", Message.from_value)) if file.is_file() else None
-
-
-def _read_lines[T](file: Path, what: str, read: Callable[[Value], T]) -> list[T]:
-    """Read a file with one JSON value a line. what: its kind, for the error message."""
-    records = []
+    """Read the file of messages, which has one JSON value a line."""
+    if not file.is_file():
+        return None
+    messages = []
     for number, line in enumerate(io.BytesIO(read_regular(file, TRACE_LIMIT_BYTES)), start=1):
         if is_cut(line):  # the last line was written only in part
             break
         try:
-            records.append(read(decode_json(line)))
+            messages.append(Message.from_value(decode_json(line)))
         except ValueError as error:
-            raise UsageError(f"{file}:{number}: this is not a {what}: {error}") from error
-    return records
+            raise UsageError(f"{file}:{number}: this is not a message: {error}") from error
+    return tuple(messages)
 
 
 def _read_logs(folder: Path) -> tuple[Log, ...] | None:

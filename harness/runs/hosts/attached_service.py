@@ -17,16 +17,13 @@ import numpy as np
 from splitbrain.analysis.recovery.checklist import Checklist
 from splitbrain.analysis.recovery.model import Service
 from splitbrain.checkers.shared.findings import final_phase
-from splitbrain.core.columns import Booleans
 from splitbrain.core.errors import HarnessError
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault_history import fault_lives
-from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.rules import Rule, recorded_rules
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.system import recovery_bound_s
-from splitbrain.core.value import canonical
 from splitbrain.core.verdict import Status
 
 
@@ -140,7 +137,7 @@ def _describe_nodes(evidence: Evidence) -> Iterator[str]:
         return
 
     for node in evidence.expected.nodes:
-        rows = np.flatnonzero(_select_rows_at_node(history, node))
+        rows = np.flatnonzero(history.node.mark_text(node))
         if len(rows) == 0:
             continue
         last = history[int(rows[-1])]
@@ -148,10 +145,3 @@ def _describe_nodes(evidence: Evidence) -> Iterator[str]:
             yield f"{node}: its last operation succeeded"
         else:
             yield f"{node}: its last operation failed: {last.error or 'no answer'}"
-
-
-def _select_rows_at_node(history: History, node: str) -> Booleans:
-    """Return a mask of the operations that were sent to a node."""
-    # The column stores each distinct name once in `dictionary`, and for each row an index into it.
-    codes = [code for code, text in enumerate(history.node.dictionary) if text == canonical(node)]
-    return np.isin(history.node.items, codes)
