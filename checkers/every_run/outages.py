@@ -120,8 +120,8 @@ def _measure_recovery_of_kinds(service: Service) -> Iterator[Verdict]:
 
 def _report_untried_writes(service: Service) -> Iterator[Verdict]:
     served_at_end = service.is_ok[service.is_final].any()
-    is_old_run = legacy.retries_only_reads(service.evidence)
-    if is_old_run or not served_at_end:
+    # A final phase without retries tried no writes, so none can be expected of it.
+    if legacy.lacks_retries(service.evidence) or not served_at_end:
         return
     if kinds := find_untried_writes(service):
         text = f"no {' or '.join(kinds)} was tried after healing, so that may still be broken"

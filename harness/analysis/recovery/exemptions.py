@@ -91,8 +91,8 @@ def _is_refused_by_workload(run: Circumstances, outage: Outage) -> bool:
     service = run.service
     if outage.keys is not None or not refusals.ends_with_proper_refusals(service, outage):
         return False
-    if legacy.accepts_refusals(service.evidence):
-        return True
+    if legacy.lacks_retries(service.evidence):
+        return True  # there, every refusal counts as the answer of a healthy system
 
     is_declared = outage.kind is None or service.meanings[outage.kind].is_declared
     can_sell_out = not is_declared or refusals.takes_from_finite_stock(service, outage)

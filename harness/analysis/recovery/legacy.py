@@ -4,8 +4,8 @@ Up to 0.7.0 the final phase only read, so such a stored run is judged by what th
 try. A plan with fixed operations, such as one that shrinking produces, cannot add retries to them,
 and its run is judged in the same way.
 
-Each function here and in `legacy_outages` names one difference. None applies to an ordinary new
-run, so a reader of today's rules can skip every branch that asks these two modules.
+Nothing here or in `legacy_outages` applies to an ordinary new run, so a reader of today's rules can
+skip every branch that asks these two modules.
 """
 
 from typing import TYPE_CHECKING
@@ -22,16 +22,6 @@ if TYPE_CHECKING:
     from splitbrain.core.value import Value
 
 
-def retries_only_reads(evidence: Evidence) -> bool:
-    """Return whether the final phase tried no writes, so that none can be expected of it."""
-    return lacks_retries(evidence)
-
-
-def skips_users_checkers(evidence: Evidence) -> bool:
-    """Return whether users' checkers are ignored in deciding to repeat the final reads."""
-    return lacks_retries(evidence)
-
-
 def keeps_stored_verdict(switches: StoredSwitches, evidence: Evidence, checker: str) -> bool:
     """Return whether `check` keeps a stored verdict, because today's rules need more operations.
 
@@ -40,15 +30,6 @@ def keeps_stored_verdict(switches: StoredSwitches, evidence: Evidence, checker: 
     if checker == "recovery":
         return not Facts(evidence.facts).samples_load
     return switches.lacked_retries and checker == "stats"
-
-
-def accepts_refusals(evidence: Evidence) -> bool:
-    """Return whether every refusal counts as the answer of a healthy system.
-
-    That includes refusing a lock that nobody has ever acquired, which newer runs count as a
-    failure.
-    """
-    return lacks_retries(evidence)
 
 
 def complete_facts(plan: Plan | None, facts: Mapping[str, Value]) -> Mapping[str, Value]:

@@ -527,8 +527,8 @@ class Service:
 
         A new lock can be acquired at once, but a job must be enqueued before it can be taken.
         """
-        # Older runs, which have no retries, count every refusal as a proper answer.
-        if not takes_lock(self.meanings[kind]) or legacy.accepts_refusals(self.evidence):
+        # A run without retries counts every refusal as an answer, even that of an unused lock.
+        if not takes_lock(self.meanings[kind]) or legacy.lacks_retries(self.evidence):
             return False
         change_rows = np.flatnonzero(self.history.may_take_effect)
         _, first_on_each_key = np.unique(self.key_codes[change_rows], return_index=True)

@@ -127,11 +127,11 @@ def _may_rely_on_final_reads(checker: Checker, evidence: Evidence) -> bool:
     """Return whether repeating the final reads might change a checker's verdict.
 
     A built-in checker must declare that. For a user's checker it is assumed unless denied, except
-    in runs without retries, which did not ask such checkers.
+    in runs without retries, which ignored such checkers in deciding to repeat the final reads.
     """
     if is_users(checker):
         may_rely = checker.relies_on_final_reads is not False
-        return may_rely and not legacy.skips_users_checkers(evidence)
+        return may_rely and not legacy.lacks_retries(evidence)
     return bool(checker.relies_on_final_reads)
 
 
