@@ -69,7 +69,7 @@ def test_the_time_in_an_answer_hides_no_loss():
 @pytest.mark.parametrize(("store", "status"), [("Backlog", "unknown"), ("Forgetful", "invalid")])
 def test_a_run_that_ends_early_accuses_no_draining_backlog(store, status, monkeypatch):
     def must_end(phase):
-        return phase.settler.now_s() > phase.healed_s + BOUND_S - 0.5
+        return phase.run.now_s() > phase.run.healed_s + BOUND_S - 0.5
 
     monkeypatch.setattr(FinalPhase, "_must_end", must_end)
     run = simulate(plan_for(store, "Orders", {"amount": 3 * BOUND_S}))

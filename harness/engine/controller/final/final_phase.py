@@ -47,7 +47,7 @@ reads them. If the element never appears, the phase ends without retries, and ch
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import replace
 from functools import cached_property, partial
 
 from splitbrain.analysis.recovery.checklist import Checklist, Item
@@ -58,7 +58,6 @@ from splitbrain.analysis.recovery.progress import DRAINING_BOUNDS, Progress
 from splitbrain.analysis.recovery.reads import count_unread_keys
 from splitbrain.analysis.recovery.record import FinalRecord
 from splitbrain.core.cluster import daemons_facet
-from splitbrain.core.evidence import Evidence
 from splitbrain.core.generator import Generator
 from splitbrain.core.load_meter import NS
 from splitbrain.core.plugin import implemented
@@ -66,7 +65,6 @@ from splitbrain.core.run import PlannedOperation
 from splitbrain.core.system import compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.core.workload import Load
-from splitbrain.engine.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.engine.controller.experiment import MissingData
 from splitbrain.engine.controller.final.deadline import Deadline
 from splitbrain.engine.controller.final.prober import Prober
@@ -74,7 +72,9 @@ from splitbrain.engine.controller.final.reader import ALL_KEYS, Reader, list_fai
 from splitbrain.engine.controller.final.sampler import Sampler
 from splitbrain.engine.controller.final.server_sweep import ServerSweep
 from splitbrain.engine.controller.final.settler import DOWN_PATIENCE_S, SettleOutcome, Settler
-from splitbrain.engine.controller.timing import Workers
+from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
+from splitbrain.engine.controller.phases.run_state import RunState
+from splitbrain.engine.store.evidence_so_far import EvidenceSoFar
 from splitbrain.generators.replay import replay
 from splitbrain.user_code.role_systems import reports_settling
 
@@ -93,45 +93,33 @@ _ALL_OPERATIONS = "all operations to work again"
 type _Round = Callable[[], None]
 
 
-@dataclass(kw_only=True)
 class FinalPhase:
     """The final phase of one run. Create it right after the load, and call `perform` once."""
 
-    settler: Settler
-    """Waits for the system to settle. It also provides the run's `experiment`, its clock
-    (`timing`), and `control`, which says whether the run was stopped."""
-    workers: Workers
-    """The clients, which perform the operations."""
-    load: Load
-    healed_s: float
-    """When the faults were healed."""
-    evidence: Callable[[], Evidence]
-    """Returns what the journal has so far."""
-    enter_phase: Callable[..., None]
-    """Begins a phase of the journal."""
-    record: Callable[[FinalRecord], None]
-    """Stores facts about this phase for the checkers. Each call adds the fields that are set."""
-    before_writes: Callable[[], None]
-    """Called once before the first retry, which may overwrite a difference between replicas."""
-    replicas: ReplicaReader
-    """Shows whether replicas still advance, for a system that does not report its settling."""
-
-    def __post_init__(self) -> None:
-        experiment = self.settler.experiment
-        plan = experiment.plan
-        self._experiment = experiment
-        self._bound_s = self.settler.bound_s
-        self._now_s = self.settler.now_s
-        self._now_ns = self.settler.timing.now_ns
+    def __init__(self, run: RunState, load: Load, replicas: ReplicaEvidence) -> None:
+        assert run.workers is not None
+        self.run = run
+        self.workers = run.workers
+        """The clients, which perform the operations."""
+        self._settler = Settler(run)
+        self._journal = EvidenceSoFar(run.directory)
+        """The phase reads the growing journal repeatedly, to see what is left to try."""
+        self.record = run.store_final_record
+        """Stores facts of this phase for the checkers. Each call adds the fields that are set."""
+        self._replicas = replicas
+        self._replica_reader = replicas.make_reader()
+        """Shows whether replicas still advance, for a system that does not report its settling."""
+        self._experiment = experiment = run.experiment
+        self._bound_s = run.recovery_bound_s()
+        self._now_s = run.now_s
+        self._now_ns = run.timing.now_ns
         self._reports_settling = reports_settling(experiment.system)
-        self._round_limit_s = max(FINAL_LIMIT_S, self.load.time_limit_s * FINAL_SHARE)
+        self._round_limit_s = max(FINAL_LIMIT_S, load.time_limit_s * FINAL_SHARE)
 
-        self._reader = Reader(experiment, self.load, self.workers, self._run_generator)
+        self._reader = Reader(experiment, load, self.workers, self._run_generator)
         """Performs the reads. It `has_lost_key` if all nodes have said in the last round that a
         written key does not exist."""
-        self._prober = Prober(
-            experiment, self.load, self.workers, self._run_generator, self._now_ns
-        )
+        self._prober = Prober(experiment, load, self.workers, self._run_generator, self._now_ns)
         """Chooses and performs the retries."""
         self._sampler = Sampler(
             experiment=experiment,
@@ -142,9 +130,9 @@ class FinalPhase:
             renew_clients=self.workers.renew_clients,
             must_end=lambda: self._must_end() or self.workers.has_lost_key,
         )
-        self._service_deadline = Deadline(self.healed_s, self._bound_s)
+        self._service_deadline = Deadline(run.healed_s, self._bound_s)
         """Until when operations that fail are repeated."""
-        self._backlog = Progress(patience_s=self._bound_s, advanced_s=self.healed_s)
+        self._backlog = Progress(patience_s=self._bound_s, advanced_s=run.healed_s)
         """Follows the system's signs of work. The backlog *is draining*, and missing data may still
         arrive, until one recovery bound after the last of them."""
         self._tests_recovery = experiment.workload_with_clients is None
@@ -153,7 +141,7 @@ class FinalPhase:
         # What a round leaves for later ones.
         self._sweep: ServerSweep | None = None
         """The sweep for the last round of reads; None if there is none to finish."""
-        self._reads_each_server = plan.operations is None
+        self._reads_each_server = experiment.plan.operations is None
         self._is_data_late = False
         """Whether data was missing at the last check, and still had time to arrive."""
         self._postpones_writes = False
@@ -182,10 +170,10 @@ class FinalPhase:
 
     def _settle(self) -> bool:
         """Wait for the system to settle; record and return whether it did."""
-        self.enter_phase("settle", limit_s=self.settler.settle_limit_s())
+        self.run.enter_phase("settle", limit_s=self._settler.settle_limit_s())
         self._await_daemons()
-        settled = self.settler.settle("it did not settle")
-        self.settler.control.raise_if_stopped()
+        settled = self._settler.settle("it did not settle")
+        self.run.control.raise_if_stopped()
         if settled.is_draining:
             self.record(FinalRecord(draining=settled.reason))
         self._record_shortened_wait(settled)
@@ -193,7 +181,7 @@ class FinalPhase:
         is_in_hunt = self._experiment.patience_s is not None
         if is_in_hunt and not settled.has_settled:
             self._round_limit_s = UNSETTLED_FINAL_S
-        self.enter_phase(
+        self.run.enter_phase(
             "final", limit_s=self._round_limit_s, settled=settled.has_settled, reason=settled.reason
         )
         return settled.has_settled
@@ -214,7 +202,7 @@ class FinalPhase:
         # If the phase had to end while missing data was still arriving, tell the checkers so.
         if had_to_end and self._is_data_late and self._backlog.has_changed:
             self.record(FinalRecord(draining=STILL_CHANGING))
-        if self._reader.has_unread_writes and not self.settler.control.stopped:
+        if self._reader.has_unread_writes and not self.run.control.stopped:
             self._read_back()
         # Likewise, tell them how many written keys the reads had no time for.
         if was_read_cut_short and not self._must_end():
@@ -343,7 +331,7 @@ class FinalPhase:
 
     def _build_service(self) -> Service:
         """Return an analysis of which operations the system has served so far."""
-        evidence = self.evidence()
+        evidence = replace(self._journal.read(), facts=self.run.collect_facts())
         return Service(evidence.history, evidence, self._bound_s)
 
     def _has_time_to_answer(self, service: Service) -> bool:
@@ -426,17 +414,17 @@ class FinalPhase:
         # wait, because the missing data may still appear.
         topology = self._experiment.cluster.topology
         if not self._reports_settling and compares_replicas(self._experiment.system, topology):
-            self._backlog.note_advance(self.replicas.poll_last_advance_s())
+            self._backlog.note_advance(self._replica_reader.poll_last_advance_s())
 
     # Waiting.
 
     def _announce_wait(self, what: str) -> None:
-        self.settler.show_wait(f"{what}, up to {self._bound_s:g} s")
+        self.run.progress.show_wait(f"{what}, up to {self._bound_s:g} s")
 
     def _must_end(self) -> bool:
-        if self.settler.control.stopped:
+        if self.run.control.stopped:
             return True
-        return self.settler.has_down_daemon() and not self._may_lose_daemon
+        return self.run.cannot_settle() and not self._may_lose_daemon
 
     @cached_property
     def _may_lose_daemon(self) -> bool:
@@ -457,7 +445,7 @@ class FinalPhase:
         while (left_s := until_s - self._now_s()) > 0.001:
             if self._must_end():
                 return False
-            self.settler.timing.wait(self.settler.control, min(left_s, 1.0))
+            self.run.wait(min(left_s, 1.0))
 
         # A broken connection is no failure of the system, unless it outlasts the recovery bound.
         self._sampler.keeps_clients &= not needs_new_clients
@@ -477,7 +465,7 @@ class FinalPhase:
         self.record(FinalRecord(last_start_ns=start_ns))
         left_ns = start_ns - self._now_ns()
         if left_ns > 0:
-            self.settler.timing.wait(self.settler.control, left_ns / NS)
+            self.run.wait(left_ns / NS)
 
     def _settle_for_dumps(self) -> bool:
         """Let the retries reach all replicas, if checkers will read dumps or traces.
@@ -486,18 +474,18 @@ class FinalPhase:
         """
         system = self._experiment.system
         is_inspected = implemented(system.dump) or implemented(system.trace_path)
-        if not (self._has_begun_retries and is_inspected) or self.settler.control.stopped:
+        if not (self._has_begun_retries and is_inspected) or self.run.control.stopped:
             return True
 
-        settled = self.settler.settle("it did not settle after the retries")
+        settled = self._settler.settle("it did not settle after the retries")
         self._record_shortened_wait(settled)
         if not settled.has_settled:
-            self.enter_phase("settle", settled=False, reason=settled.reason)
+            self.run.enter_phase("settle", settled=False, reason=settled.reason)
         return settled.has_settled
 
     def _record_shortened_wait(self, settled: SettleOutcome) -> None:
         if settled.shortened_to_s is not None:
-            waits_s = (settled.shortened_to_s, self.settler.declared_limit_s())
+            waits_s = (settled.shortened_to_s, self._settler.declared_limit_s())
             self.record(FinalRecord(shortened_wait_s=waits_s))
 
     # Operations.
@@ -519,7 +507,7 @@ class FinalPhase:
     def _stretch_before_reads(self) -> Iterator[None]:
         if not self._has_gone_on:
             self._has_gone_on = True
-            self.enter_phase("recover", limit_s=self._bound_s)
+            self.run.enter_phase("recover", limit_s=self._bound_s)
         self._announce_wait(_AS_BEFORE)
         yield
         self._backlog.note_advance(self._now_s())
@@ -534,8 +522,8 @@ class FinalPhase:
 
     def _begin_retries(self) -> None:
         self._has_begun_retries = True
-        self.before_writes()
-        self.enter_phase("retry", limit_s=self._bound_s)
+        self._replicas.read_before_writes()  # a retry may overwrite a difference between them
+        self.run.enter_phase("retry", limit_s=self._bound_s)
 
     @contextmanager
     def _round_of_retries(self) -> Iterator[None]:
@@ -559,14 +547,14 @@ class FinalPhase:
 
         def is_futile() -> bool:
             nonlocal successes, last_success_s
-            if self.settler.control.stopped or self.workers.has_lost_key:
+            if self.run.control.stopped or self.workers.has_lost_key:
                 return True
             if (count := self.workers.count_outcomes().get("ok", 0)) > successes:
                 successes = count
                 last_success_s = self._now_s()
             is_stuck = self._now_s() > last_success_s + DOWN_PATIENCE_S + timeout_s
-            return is_stuck and self.settler.has_down_daemon()
+            return is_stuck and self.run.cannot_settle()
 
         limit_s = limit_s or self._round_limit_s
         generator = self._sampler.brake.apply(generator)
-        self.settler.timing.run_phase(self.workers, generator, limit_s, is_futile)
+        self.run.timing.run_phase(self.workers, generator, limit_s, is_futile)

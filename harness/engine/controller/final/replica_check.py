@@ -22,14 +22,14 @@ Methods that return `Waiting` yield whenever they have to wait, so that the sche
 the last call of `count_from_now`.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from splitbrain.analysis.recovery.record import FinalRecord
-from splitbrain.core.value import Value
 from splitbrain.engine.controller.evidence.replica_reader import ReplicaReader
 from splitbrain.engine.controller.faults.pacer import ASK_EVERY_S, Pacer, Waiting
-from splitbrain.engine.controller.timing import Workers
+from splitbrain.engine.controller.final.settler import Settler
+from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
+from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.user_code.calls import allowing
 
 DRAIN_S = 0.25
@@ -41,24 +41,22 @@ TRICKLE_S = 1.0
 """How long to wait for that write."""
 
 
-@dataclass(frozen=True, kw_only=True)
 class ReplicaCheck:
     """Compares the replicas of a system with `read_replica`, whenever a scenario asks for it."""
 
-    pacer: Pacer
-    workers: Workers
-    make_reader: Callable[[], ReplicaReader]
-    settle_limit_s: float
-    """This run's limit on the wait for settling. Lagging replicas get this long even if the system
-    reports that it has settled."""
-    declared_limit_s: float
-    """The time that the system declares for settling. A hunt may set `settle_limit_s` lower."""
-    keep_dumps: Callable[[Mapping[str, Value]], None]
-    """Stores readings as the dumps of the run."""
-    record: Callable[[FinalRecord], None]
-    """Adds to the run's `FinalRecord` those fields of the argument that are set."""
-    _held_until_ns: list[int] = field(default_factory=list)
-    """For each comparison so far, the time until which the clients were held."""
+    def __init__(self, pacer: Pacer, run: RunState, replicas: ReplicaEvidence) -> None:
+        assert run.workers is not None
+        self.pacer = pacer
+        self.workers = run.workers
+        self._run = run
+        self._replicas = replicas
+        self.settle_limit_s = Settler(run).settle_limit_s()
+        """This run's limit on the wait for settling. Lagging replicas get this long even if the
+        system reports that it has settled."""
+        self.declared_limit_s = Settler(run).declared_limit_s()
+        """The time that the system declares for settling. A hunt may set `settle_limit_s` lower."""
+        self._held_until_ns: list[int] = []
+        """For each comparison so far, the time until which the clients were held."""
 
     def perform(self, healing: Waiting[bool]) -> Waiting[None]:
         """Hold the clients, heal the faults, and compare the replicas.
@@ -92,7 +90,7 @@ class ReplicaCheck:
         This is called after every sleep, because a hunt may stop the run before the hold ends.
         """
         self._held_until_ns[-1] = self.pacer.scheduler.now_ns()
-        self.record(FinalRecord(clients_held_until_ns=tuple(self._held_until_ns)))
+        self._run.store_final_record(FinalRecord(clients_held_until_ns=tuple(self._held_until_ns)))
 
     def _compare(self) -> Waiting[bool]:
         """Return whether a replica has diverged or is stuck."""
@@ -106,8 +104,10 @@ class ReplicaCheck:
 
         has_anomaly = reader.has_diverged or reader.has_stuck_replica
         if has_anomaly:
-            self.keep_dumps(reader.get_last_dumps())
-            self.record(FinalRecord(compared_in_load_ns=self.pacer.scheduler.now_ns()))
+            self._replicas.keep_failed_check(reader.get_last_dumps())
+            self._run.store_final_record(
+                FinalRecord(compared_in_load_ns=self.pacer.scheduler.now_ns())
+            )
         return has_anomaly
 
     def _let_write_through(self) -> Waiting[None]:
@@ -130,7 +130,7 @@ class ReplicaCheck:
         # The reader's times are meant for the end of a run. Here they must count from now, and
         # include the wait for settling, which has not taken place.
         bound_s = self.pacer.recovery_bound_s
-        reader = replace(self.make_reader(), bound_s=max(bound_s, self.settle_limit_s))
+        reader = replace(self._replicas.make_reader(), bound_s=max(bound_s, self.settle_limit_s))
         reader.settled_by_s = reader.now_s() + self.declared_limit_s
 
         for pause_s in reader.read_in_rounds(catch_up_s=bound_s):

@@ -15,17 +15,13 @@ that waits for only 20 s then gets these outcomes:
 """
 
 import math
-from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from splitbrain.analysis.recovery.progress import DRAINING_BOUNDS, Progress
 from splitbrain.core.host import Topology
 from splitbrain.core.plugin import implemented
-from splitbrain.core.system import System
-from splitbrain.engine.controller.control import Control
-from splitbrain.engine.controller.experiment import Experiment
-from splitbrain.engine.controller.optional_probes import GaveUpError, OptionalProbes
-from splitbrain.engine.controller.timing import Timing
+from splitbrain.engine.controller.optional_probes import GaveUpError
+from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.user_code.calls import allowing
 from splitbrain.util.polling import pause_after
 
@@ -48,35 +44,24 @@ class SettleOutcome:
     """How long a hunt has waited, if it gave up before the system's own limit."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Settler:
     """Decides how long a run waits for its system, after the start and after the faults."""
 
-    experiment: Experiment
-    system: System
-    timing: Timing
-    control: Control
-    bound_s: float
-    """The recovery bound."""
-    now_s: Callable[[], float]
-    has_down_daemon: Callable[[], bool]
-    show_wait: Callable[[str], None]
-    """Shows the user what the run waits for; an empty text clears that."""
-    warn: Callable[[str], None]
-    stopped_nodes: Collection[str] = ()
-    """The nodes that a test keeps stopped. The system is asked only about the others."""
-    probes: OptionalProbes | None = None
+    def __init__(self, run: RunState) -> None:
+        self._run = run
+        self._bound_s = run.recovery_bound_s()
 
     @property
     def _topology(self) -> Topology:
-        return self.experiment.cluster.topology.without(self.stopped_nodes)
+        """The system is not asked about the nodes that a test keeps stopped."""
+        return self._run.cluster.topology.without(self._run.node_setup.stopped)
 
     def settle(self, why: str) -> SettleOutcome:
         """Wait until the system has settled or its time is up. A draining backlog adds time.
 
         why: how the warning about a timeout begins, such as "it did not settle".
         """
-        if implemented(self.system.unsettled) is None or not self._topology.nodes:
+        if implemented(self._run.system.unsettled) is None or not self._topology.nodes:
             return SettleOutcome(has_settled=True)
         try:
             return self._poll(why)
@@ -87,24 +72,25 @@ class Settler:
 
     def _poll(self, warning_prefix: str) -> SettleOutcome:
         """Ask `unsettled` until it reports nothing, time is up, or a daemon stays down."""
-        ask = self.probes.watch(self.system, "unsettled") if self.probes else self.system.unsettled
+        run = self._run
+        ask = run.probes.watch(run.system, "unsettled")
         limit_s = self.settle_limit_s()
         from_s = self._running_s()
         down_since_s = math.inf
-        progress = Progress(patience_s=self.bound_s / 2)
+        progress = Progress(patience_s=self._bound_s / 2)
         outcome_once_settled = SettleOutcome(has_settled=True)
         while True:
             asked_s = self._running_s()
             # Allow this one call into the system's code to take as long as the whole wait.
             with allowing(limit_s):
                 reason = ask(self._topology)
-            self.show_wait(f"the system to settle: {reason}" if reason else "")
+            run.progress.show_wait(f"the system to settle: {reason}" if reason else "")
             if reason is None:
                 return outcome_once_settled
-            if self.control.stopped:
+            if run.control.stopped:
                 return SettleOutcome(has_settled=False, reason=reason)
 
-            if self.has_down_daemon():
+            if run.cannot_settle():
                 down_since_s = min(down_since_s, asked_s)
                 if asked_s > down_since_s + DOWN_PATIENCE_S * self._topology.pace:
                     return SettleOutcome(has_settled=False, reason=reason)
@@ -113,9 +99,9 @@ class Settler:
             is_draining = progress.is_draining(asked_s)
             allowed_s = limit_s
             if is_draining:
-                allowed_s += DRAINING_BOUNDS * self.bound_s
+                allowed_s += DRAINING_BOUNDS * self._bound_s
             if self._running_s() > from_s + allowed_s:
-                self.warn(f"{warning_prefix} within {allowed_s:g} s: {reason}")
+                run.records.note("warning", f"{warning_prefix} within {allowed_s:g} s: {reason}")
                 return SettleOutcome(
                     has_settled=False,
                     reason=reason,
@@ -124,24 +110,24 @@ class Settler:
                 )
 
             # The system is late. If it settles after all, the result says what it was busy with.
-            if asked_s > from_s + self.bound_s:
+            if asked_s > from_s + self._bound_s:
                 outcome_once_settled = SettleOutcome(has_settled=True, reason=reason)
             usual_s = pause_after(self._running_s() - asked_s, POLL_S)
             waited_s = self._running_s() - from_s
-            self.timing.wait(self.control, self.timing.choose_pause_s(usual_s, waited_s))
+            run.wait(run.timing.choose_pause_s(usual_s, waited_s))
 
     def _running_s(self) -> float:
         """Return the time on a clock that stands still in a debugger."""
-        return self.now_s() - self.timing.stopped_s()
+        return self._run.now_s() - self._run.timing.stopped_s()
 
     def declared_limit_s(self) -> float:
         """Return how long the system says that it may take to settle.
 
         If a run gives up sooner, it has not proved that the system fails to settle.
         """
-        if self.system.settle_limit_s is None:
-            return self.bound_s
-        return self.system.settle_limit_s * self._topology.pace
+        if self._run.system.settle_limit_s is None:
+            return self._bound_s
+        return self._run.system.settle_limit_s * self._topology.pace
 
     def settle_limit_s(self) -> float:
         """Return how long this run waits for the system to settle.
@@ -149,7 +135,7 @@ class Settler:
         That is the declared limit. To save time, a hunt shortens it to `patience_s`, but not below
         the recovery bound.
         """
-        patience_s = self.experiment.patience_s
+        patience_s = self._run.experiment.patience_s
         if patience_s is None:
             return self.declared_limit_s()
-        return min(self.declared_limit_s(), max(self.bound_s, patience_s))
+        return min(self.declared_limit_s(), max(self._bound_s, patience_s))

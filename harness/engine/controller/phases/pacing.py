@@ -212,7 +212,6 @@ class Pacing:
     def _make_checks(self, pacer: Pacer) -> Mapping[type[Step], Check]:
         """Return what scenarios can check during the load of this run."""
         run = self.run
-        assert run.workers is not None
         # Checks could prolong the load. Other people may be using an attached system (one that the
         # harness did not install), so there the time limit holds unless overtime is allowed.
         must_end_in_time = run.cluster.is_attached and run.experiment.overtime is None
@@ -222,15 +221,5 @@ class Pacing:
         service_check = ServiceCheck(pacer, run.directory.follow_journal(), run.collect_facts)
         checks: dict[type[Step], Check] = {CheckService: service_check.perform}
         if compares_replicas(run.system, run.cluster.topology):
-            checks[CompareReplicas] = ReplicaCheck(
-                pacer=pacer,
-                workers=run.workers,
-                make_reader=self.replicas.make_reader,
-                # How long this run waits for the system to settle, and how long the system is
-                # allowed to take. In a hunt the first may be shorter than the second.
-                settle_limit_s=run.make_settler().settle_limit_s(),
-                declared_limit_s=run.make_settler().declared_limit_s(),
-                keep_dumps=self.replicas.keep_failed_check,
-                record=run.store_final_record,
-            ).perform
+            checks[CompareReplicas] = ReplicaCheck(pacer, run, self.replicas).perform
         return checks

@@ -15,6 +15,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.core.quorum import Quorum
 from splitbrain.core.run import Activity
 from splitbrain.core.system import needed_packages
+from splitbrain.engine.controller.final.settler import Settler
 from splitbrain.engine.controller.hosts import RunHosts, Specs
 from splitbrain.engine.controller.phases.fault_selection import FaultSelection
 from splitbrain.engine.controller.phases.run_clients import RunClients
@@ -94,7 +95,7 @@ class Provisioning:
             run.specs = started  # if the start fails, only these can have logs to collect
 
         # `StartUp` starts the daemons, and returns how long each node took to become ready.
-        limit_s = run.make_settler().settle_limit_s()
+        limit_s = Settler(run).settle_limit_s()
         start_up = StartUp(
             run.cluster,
             self.hosts,

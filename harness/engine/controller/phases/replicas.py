@@ -18,6 +18,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.system import compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.engine.controller.evidence.replica_reader import ReplicaReader
+from splitbrain.engine.controller.final.settler import Settler
 from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.user_code.calls import is_users
 
@@ -55,7 +56,7 @@ class ReplicaEvidence:
             # Calls into a user's own code need a time limit.
             has_users_system=is_users(run.system),
             # Before this time, no replica counts as stuck unless the system says it has settled.
-            settled_by_s=run.healed_s + run.make_settler().declared_limit_s(),
+            settled_by_s=run.healed_s + Settler(run).declared_limit_s(),
             system=run.system,
             topology=run.cluster.topology.without(run.node_setup.stopped),
             bound_s=run.recovery_bound_s(),

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable, Mapping
-from functools import partial
 
 from splitbrain.analysis.recovery.record import FinalRecord
 from splitbrain.core.errors import UsageError
@@ -19,7 +18,6 @@ from splitbrain.engine.controller.control import Control
 from splitbrain.engine.controller.evidence.daemon_watch import DaemonWatch
 from splitbrain.engine.controller.experiment import Experiment
 from splitbrain.engine.controller.faults.fault_scheduler import ActiveSchedule
-from splitbrain.engine.controller.final.settler import Settler
 from splitbrain.engine.controller.hosts import Specs
 from splitbrain.engine.controller.optional_probes import OptionalProbes
 from splitbrain.engine.controller.phases.failures import RunFailures
@@ -189,22 +187,6 @@ class RunState:
         if self.experiment.has_workload or not self.node_setup.stopped:
             return False
         return not Quorum.of(self.experiment.facts).allows(self.node_setup.stopped)
-
-    def make_settler(self) -> Settler:
-        """Return an object that waits until the system reports that it has settled."""
-        return Settler(
-            experiment=self.experiment,
-            system=self.system,
-            timing=self.timing,
-            control=self.control,
-            bound_s=self.recovery_bound_s(),
-            now_s=self.now_s,
-            has_down_daemon=self.cannot_settle,
-            show_wait=self.progress.show_wait,
-            warn=partial(self.records.note, "warning"),
-            stopped_nodes=self.node_setup.stopped,
-            probes=self.probes,
-        )
 
     def require_no_leftover(self) -> None:
         """Raise UsageError if the daemons have used data from before this run.

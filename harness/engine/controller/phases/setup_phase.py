@@ -10,6 +10,7 @@ from splitbrain.core.plugin import implemented
 from splitbrain.engine.controller.clients.completion import one_line
 from splitbrain.engine.controller.evidence.collection import list_expected_evidence
 from splitbrain.engine.controller.fill_room import fit_values_to_hosts
+from splitbrain.engine.controller.final.settler import Settler
 from splitbrain.engine.controller.phases.fault_selection import FaultSelection
 from splitbrain.engine.controller.phases.run_clients import RunClients
 from splitbrain.engine.controller.phases.run_state import RunState
@@ -39,7 +40,7 @@ def begin_setup(run: RunState, clients: RunClients, faults: FaultSelection) -> N
     clients.create_workers()
     # Wait until the system has settled. The text describes the problem if it does not.
     if (set_up := run.node_setup.postponed_set_up) is None:
-        run.make_settler().settle("the system has not come up")
+        Settler(run).settle("the system has not come up")
     else:
         run.node_setup.postponed_set_up = partial(_set_up_later, run, set_up)
     _record_version(run)
