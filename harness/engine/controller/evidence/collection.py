@@ -7,9 +7,8 @@ A daemon has two kinds of log: its *output*, which the cluster captures, and its
 which it names in `spec.logs`. Long files are read in *pieces*, which are chunks of bytes.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, replace
 from itertools import chain
 
 import msgspec
@@ -28,17 +27,18 @@ from splitbrain.core.evidence import (
 )
 from splitbrain.core.fault import Schedule
 from splitbrain.core.plugin import implemented
-from splitbrain.core.rules import AppliedRule, Rule
+from splitbrain.core.rules import Rule
 from splitbrain.core.system import DaemonSpec, System, compares_replicas
 from splitbrain.core.value import Value
 from splitbrain.core.value_sizes.translation import dumps_with_numbers, with_numbers
-from splitbrain.engine.controller.background import OnNodes
 from splitbrain.engine.controller.clients.completion import one_line
 from splitbrain.engine.controller.evidence.daemon_outputs import describe_daemons
 from splitbrain.engine.controller.evidence.fetcher import PIECE_BYTES, Fetcher
 from splitbrain.engine.controller.evidence.own_logs import OwnLogs
+from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
+from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.engine.store.log_file import TEXT_LIMIT_BYTES, log_of
-from splitbrain.engine.store.run_directory import TRACE_LIMIT_BYTES
+from splitbrain.engine.store.run_directory import TRACE_LIMIT_BYTES, MemoryRun
 from splitbrain.util.log_encodings import without_utf_16
 from splitbrain.util.masking import mask_pieces
 
@@ -77,64 +77,62 @@ def _list_log_files(cluster: Cluster, node: str, spec: DaemonSpec) -> Iterator[t
         yield spec.name if number == 0 else f"{spec.name}.{number}", path
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Collector:
-    """Collects the evidence of one run. The daemons must still be running when it begins."""
+    """Collects the evidence of one run. The daemons must still be running when it begins.
 
-    system: System
-    cluster: Cluster
-    specs: Mapping[str, Sequence[DaemonSpec]]
-    warn: Callable[[str, str | None], None]
-    """Writes a warning into the journal, with the node that it concerns, if any."""
-    catching_errors: Callable[[], AbstractContextManager[None]]
-    """Context manager that records an error as a failure of the run, and continues."""
-    check_daemons: Callable[[], None]
-    stop_daemons: Callable[[], None]
-    """Stops the daemons."""
-    on_nodes: OnNodes
-    fetcher: Fetcher
-    own_logs: OwnLogs
-    """Provides the copies that the nodes keep of the daemons' log files."""
-    record_rule: Callable[[AppliedRule], None]
-    record_fact: Callable[[str, Value], None]
-    read_replicas: Callable[[], Mapping[str, Value]]
-    keep_trace: Callable[[str, Iterable[Mapping[str, Value] | str]], Trace]
-    """Stores the trace of a node as it comes, and returns it."""
-    keep_log: Callable[[str, str, Iterable[bytes]], Log]
-    """Stores a long log as it comes, given its node and daemon, and returns it."""
-    has_started: bool = True
-    """Whether the system started successfully, so that clients began to use it."""
-    has_texts: bool = False
-    """Whether the clients wrote texts in place of the workload's numbers. The texts in dumps and
-    traces are then turned back into numbers, so that they match the history."""
-    never_started: Collection[str] = ()
-    """The nodes that a test has never started. Their traces are empty, and not lost."""
-    describes_daemons: bool = False
-    """Whether to record what the page of a test shows of each daemon."""
+    own_logs: provides the copies that the nodes keep of the daemons' log files.
+    """
 
-    def collect(self) -> Evidence:
+    def __init__(self, run: RunState, fetcher: Fetcher, own_logs: OwnLogs) -> None:
+        self.run = run
+        self.system = run.system
+        self.cluster = run.cluster
+        self.specs = run.specs
+        self.on_nodes = run.timing.on_nodes
+        self.fetcher = fetcher
+        self.own_logs = own_logs
+        self.directory = run.directory
+        """Stores traces and long logs as they come."""
+        self.has_texts = run.experiment.vocabulary.has_texts
+        """Whether the clients wrote texts in place of the workload's numbers. The texts in dumps
+        and traces are then turned back into numbers, so that they match the history."""
+
+    def warn(self, text: str, node: str | None) -> None:
+        self.run.records.note("warning", text, node)
+
+    def catching_errors(self) -> AbstractContextManager[None]:
+        """Return a context that records an error as a failure of the run, and continues."""
+        return self.run.failures.catching_errors()
+
+    def collect(self, stop_daemons: Callable[[], None], replicas: ReplicaEvidence) -> Evidence:
         """Collect dumps from the running daemons, stop them, then collect traces and logs."""
-        evidence = Evidence()
-        # Skip the dumps if the system never started. The requests would take minutes to fail, or
-        # might reach an unrelated service that listens on the daemons' ports.
-        if self.has_started:
+        run = self.run
+        dumps = None
+        # Skip the dumps if the system never started, and so has no clients. The requests would take
+        # minutes to fail, or might reach an unrelated service that listens on the daemons' ports.
+        if run.workers is not None:
             with self.catching_errors():
-                evidence = self._collect_dumps()
+                dumps = self._collect_dumps(replicas)
 
         with self.catching_errors():
-            self.check_daemons()
+            # Wait for exited daemons to return. If one stays down, no later run may reuse them.
+            if run.daemon_watch is not None and not run.daemon_watch.finish():
+                run.is_reusable = False
         with self.catching_errors():
             if refused_call := self.cluster.find_refused_call():
-                self.record_fact(REFUSED_CALL_FACT, refused_call)
+                run.store_fact(REFUSED_CALL_FACT, refused_call)
         with self.catching_errors():
             self._record_log_lengths()
-        if self.describes_daemons:
+        if run.plan.script is not None:
             with self.catching_errors():
                 self._record_daemons()
         with self.catching_errors():
-            self._stop_daemons()
+            try:
+                stop_daemons()
+            except HarnessError as error:
+                self.warn(f"not every daemon was stopped: {error}", None)
 
-        return replace(evidence, traces=self.collect_traces(), logs=self.collect_logs())
+        return Evidence(dumps=dumps, traces=self.collect_traces(), logs=self.collect_logs())
 
     def collect_logs(self) -> tuple[Log, ...]:
         """Return the logs of all daemons."""
@@ -148,15 +146,13 @@ class Collector:
         logs_by_node = self.on_nodes(self.cluster.topology.nodes, collect_logs)
         return tuple(chain.from_iterable(logs_by_node.values()))
 
-    def _collect_dumps(self) -> Evidence:
-        """Return evidence with the system's dumps, or else with the readings of its replicas."""
+    def _collect_dumps(self, replicas: ReplicaEvidence) -> Mapping[str, Value] | None:
+        """Return the system's dumps, or else the readings of its replicas."""
         topology = self.cluster.topology
         if implemented(self.system.dump):
             dumps = self.system.dump(topology)
-            return Evidence(dumps=dumps_with_numbers(dumps) if self.has_texts else dumps)
-        if compares_replicas(self.system, topology):
-            return Evidence(dumps=self.read_replicas())
-        return Evidence()
+            return dumps_with_numbers(dumps) if self.has_texts else dumps
+        return replicas.collect() if compares_replicas(self.system, topology) else None
 
     def collect_traces(self) -> dict[str, Trace] | None:
         """Return the trace of each node; None if the system writes none."""
@@ -166,9 +162,11 @@ class Collector:
         def collect_trace(node: str) -> Trace | None:
             with self.catching_errors():
                 path = self.system.trace_path(node)
-                records = iter(()) if node in self.never_started else self._read_trace(node, path)
+                # The trace of a node that a test has never started is empty, and not lost.
+                never_started = node in self.run.node_setup.never_started
+                records = iter(()) if never_started else self._read_trace(node, path)
                 records = map(with_numbers, records) if self.has_texts else records
-                return self.keep_trace(node, records)
+                return self.directory.keep_trace(node, records)
             return None
 
         traces = self.on_nodes(self.cluster.topology.nodes, collect_trace)
@@ -191,9 +189,10 @@ class Collector:
         self.on_nodes(self.specs, count_lines)
         if lengths:
             with suppress(HarnessError):
-                self.record_fact(LOG_LENGTHS, dict(sorted(lengths.items())))
+                self.run.store_fact(LOG_LENGTHS, dict(sorted(lengths.items())))
 
     def _record_daemons(self) -> None:
+        """Record what the page of a test shows of each daemon."""
         if self.cluster.cluster_kind.is_simulated:  # it runs no commands
             return
         by_node = self.on_nodes(
@@ -201,7 +200,7 @@ class Collector:
         )
         daemons = [daemon for node in self.specs for daemon in by_node[node]]
         with suppress(HarnessError):
-            self.record_fact(DAEMON_OUTPUTS, msgspec.json.decode(msgspec.json.encode(daemons)))
+            self.run.store_fact(DAEMON_OUTPUTS, msgspec.json.decode(msgspec.json.encode(daemons)))
 
     def _count_output_lines(self, node: str) -> Iterator[tuple[str, int]]:
         """Yield the name and length of each daemon's output, except where that is very long."""
@@ -214,12 +213,6 @@ class Collector:
                 if len(data) < PIECE_BYTES:
                     log = log_of(node, name, b"".join(without_utf_16([data])))
                     yield f"{node}/{name}", len(log.text.splitlines())
-
-    def _stop_daemons(self) -> None:
-        try:
-            self.stop_daemons()
-        except HarnessError as error:
-            self.warn(f"not every daemon was stopped: {error}", None)
 
     def _read_trace(self, node: str, path: str) -> Iterator[Mapping[str, Value] | str]:
         """Yield the records of a node's trace, and a line for each gap."""
@@ -263,7 +256,7 @@ class Collector:
         for piece in pieces:
             data += piece
             if len(data) > TEXT_LIMIT_BYTES:
-                return self.keep_log(node, name, chain([data], pieces))
+                return self.directory.keep_log(node, name, chain([data], pieces))
         return log_of(node, name, data)
 
     def _read_log_pieces(self, node: str, name: str, path: str) -> Iterator[bytes]:
@@ -279,7 +272,7 @@ class Collector:
 
         if copy.lost:
             text = one_line(f"a part of the log {path} on {node} is missing: {copy.lost[0]}")
-            self.record_rule(Rule.LOST_LOG.record(text, node=node, daemon=name))
+            self.run.records.note_rule(Rule.LOST_LOG.record(text, node=node, daemon=name))
         elif not copy.has_files:
             self.warn(f"log not collected: there is no such file: {path}", node)
         yield from self._join_parts(node, copy.parts)
@@ -309,3 +302,18 @@ class Collector:
             return self.cluster.host(node).run(["test", "-e", path], check=False).exit_status == 1
         except HarnessError:
             return False
+
+
+class PeekingCollector(Collector):
+    """Reads the logs and traces of running daemons into memory. It changes and records nothing."""
+
+    def __init__(self, run: RunState, fetcher: Fetcher | None = None) -> None:
+        fetcher = fetcher or Fetcher(run.cluster, run.system, run.directory.path)
+        super().__init__(run, fetcher, OwnLogs(run.cluster))
+        self.directory = MemoryRun("peek")
+
+    def warn(self, text: str, node: str | None) -> None:
+        """Do nothing."""
+
+    def catching_errors(self) -> AbstractContextManager[None]:
+        return suppress(HarnessError)

@@ -1,24 +1,19 @@
 """The phase `collect`, which gathers the evidence from the nodes, even if the run has failed.
 
-This module decides whether there is anything to collect. It then connects the `Collector`, which
-does the work, to the run's hosts, journal and directory.
+This module decides whether there is anything to collect. The `Collector` does the work.
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 
 from splitbrain.core.cluster import daemons_facet
-from splitbrain.core.errors import ERRORS_AND_EXITS, HarnessError
+from splitbrain.core.errors import ERRORS_AND_EXITS
 from splitbrain.core.evidence import LEFTOVER_FACT, Evidence
 from splitbrain.core.plugin import implemented
 from splitbrain.engine.controller.evidence.collection import Collector
-from splitbrain.engine.controller.evidence.fetcher import Fetcher
-from splitbrain.engine.controller.evidence.own_logs import OwnLogs
 from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
 from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.engine.controller.phases.watches import Watches
-from splitbrain.engine.store.run_directory import MemoryRun
 
 
 def collect_evidence(
@@ -38,38 +33,10 @@ def collect_evidence(
         with run.failures.catching_errors():
             run.require_no_leftover()
 
-    def check_daemons() -> None:
-        """Wait for exited daemons to return. If one stays down, no later run may reuse them."""
-        if run.daemon_watch is None:
-            return
-        none_stays_down = run.daemon_watch.finish()
-        if not none_stays_down:
-            run.is_reusable = False
-
     run.enter_phase("collect")
     if has_clients and run.system.stops_leaders_last and implemented(run.system.primaries):
         daemons_facet(run.cluster).stop_last(partial(_find_leaders, run))
-    return Collector(
-        system=run.system,
-        cluster=run.cluster,
-        specs=run.specs,
-        warn=partial(run.records.note, "warning"),
-        catching_errors=run.failures.catching_errors,
-        check_daemons=check_daemons,
-        stop_daemons=stop_daemons,
-        never_started=run.node_setup.never_started,
-        on_nodes=run.timing.on_nodes,
-        fetcher=watches.fetcher,
-        own_logs=watches.own_logs,
-        record_rule=run.records.note_rule,
-        read_replicas=replicas.collect,
-        record_fact=run.store_fact,
-        keep_trace=run.directory.keep_trace,
-        keep_log=run.directory.keep_log,
-        has_started=has_clients,
-        describes_daemons=run.plan.script is not None,
-        has_texts=run.experiment.vocabulary.has_texts,
-    ).collect()
+    return Collector(run, watches.fetcher, watches.own_logs).collect(stop_daemons, replicas)
 
 
 def _find_leaders(run: RunState) -> tuple[str, ...]:
@@ -79,37 +46,3 @@ def _find_leaders(run: RunState) -> tuple[str, ...]:
         return ask_leaders()
     except ERRORS_AND_EXITS:  # the daemons must be stopped all the same
         return ()
-
-
-def peek_at_nodes(run: RunState) -> Evidence:
-    """Return the logs and traces that can be read now. This changes and records nothing."""
-    return make_peeking_collector(run).collect()
-
-
-def make_peeking_collector(run: RunState, fetcher: Fetcher | None = None) -> Collector:
-    """Return a collector that leaves the daemons running, and keeps its evidence in memory."""
-    memory = MemoryRun("peek")
-
-    def ignore(*_arguments: object) -> None:
-        """Do nothing."""
-
-    return Collector(
-        system=run.system,
-        cluster=run.cluster,
-        specs=run.specs,
-        warn=ignore,
-        catching_errors=partial(suppress, HarnessError),
-        check_daemons=ignore,
-        stop_daemons=ignore,
-        never_started=run.node_setup.never_started,
-        on_nodes=run.timing.on_nodes,
-        fetcher=fetcher or Fetcher(run.cluster, run.system, run.directory.path),
-        own_logs=OwnLogs(run.cluster),
-        record_rule=ignore,
-        read_replicas=dict,
-        record_fact=ignore,
-        keep_trace=memory.keep_trace,
-        keep_log=memory.keep_log,
-        has_started=False,  # leaves out the dumps
-        has_texts=run.experiment.vocabulary.has_texts,
-    )

@@ -15,10 +15,11 @@ from dataclasses import replace
 
 from msgspec import structs
 
+from splitbrain.core.evidence import Evidence
 from splitbrain.core.fault import Schedule
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.script import TRANSCRIPT, Call, End, read_transcript
-from splitbrain.engine.controller.phases.collect_phase import peek_at_nodes
+from splitbrain.engine.controller.evidence.collection import PeekingCollector
 from splitbrain.engine.controller.phases.fault_selection import FaultSelection
 from splitbrain.engine.controller.phases.healing import Healer
 from splitbrain.engine.controller.phases.main_phase import MainPhase
@@ -61,7 +62,9 @@ def play_epilogue(
         _add_steps(run, epilogue)
         stop_daemons()
     if isinstance(epilogue.directory, RunDirectory):
-        epilogue.directory.write_evidence(peek_at_nodes(epilogue))
+        collector = PeekingCollector(epilogue)
+        evidence = Evidence(traces=collector.collect_traces(), logs=collector.collect_logs())
+        epilogue.directory.write_evidence(evidence)
 
 
 def _get_calls(run: RunState) -> Sequence[Call]:

@@ -17,11 +17,11 @@ from splitbrain.core.evidence import Evidence, Log, Need
 from splitbrain.core.nemesis import Nemesis
 from splitbrain.core.plugin import implements
 from splitbrain.core.value import Value
+from splitbrain.engine.controller.evidence.collection import PeekingCollector
 from splitbrain.engine.controller.evidence.fetcher import TailFetcher
 from splitbrain.engine.controller.evidence.thread_watch import ThreadWatch
 from splitbrain.engine.controller.faults.scenario_player import ScenarioPlayer
 from splitbrain.engine.controller.hosts import Specs
-from splitbrain.engine.controller.phases.collect_phase import make_peeking_collector
 from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
 from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.engine.controller.script.crash_steps import CrashSteps
@@ -88,7 +88,7 @@ def make_script_player(
     tails = TailFetcher(run.cluster, run.system, run.directory.path)
 
     def read_evidence(needs: Collection[Need]) -> Evidence:
-        collector = make_peeking_collector(run)
+        collector = PeekingCollector(run)
         return replace(
             journal.read(),
             logs=collector.collect_logs() if Need.LOGS in needs else None,
@@ -96,7 +96,7 @@ def make_script_player(
         )
 
     def read_new_logs() -> Sequence[Log]:
-        return make_peeking_collector(run, tails).collect_logs()
+        return PeekingCollector(run, tails).collect_logs()
 
     return ScriptPlayer(
         run.experiment,
