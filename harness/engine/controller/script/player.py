@@ -24,7 +24,6 @@ from bisect import bisect_left
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Any, assert_never, cast
 
 from msgspec import structs, to_builtins
@@ -92,12 +91,10 @@ from splitbrain.core.script import (
 )
 from splitbrain.core.value import Value
 from splitbrain.engine.controller.clients.completion import one_line
-from splitbrain.engine.controller.clients.event_interpreter import PROLONG_POLL_NS, EventInterpreter
-from splitbrain.engine.controller.experiment import Experiment
+from splitbrain.engine.controller.clients.event_interpreter import PROLONG_POLL_NS
 from splitbrain.engine.controller.faults.pacer import Waiting
 from splitbrain.engine.controller.faults.scenario_player import ScenarioPlayer
-from splitbrain.engine.controller.hosts import Specs
-from splitbrain.engine.controller.optional_probes import OptionalProbes
+from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.engine.controller.script.baseline import await_baseline
 from splitbrain.engine.controller.script.checkpoints import Checkpoints
 from splitbrain.engine.controller.script.client_steps import ClientSteps
@@ -109,7 +106,6 @@ from splitbrain.engine.controller.script.host_steps import HostSteps
 from splitbrain.engine.controller.script.idle_faults import IdleFaults
 from splitbrain.engine.controller.script.leaders import Leaders
 from splitbrain.engine.controller.script.message_steps import MessageSteps
-from splitbrain.engine.controller.script.node_setup import NodeSetup
 from splitbrain.engine.controller.script.node_steps import NodeSteps
 from splitbrain.engine.controller.script.part_list import PartList
 from splitbrain.engine.controller.script.part_reader import PartReader
@@ -136,37 +132,31 @@ class ScriptPlayer:
     """Performs the steps of one test, within its run.
 
     scenario_player: takes the steps that scripts share with scenarios.
-    workers: performs the operations of the clients. Its `steering` lets the test intervene.
     on_new_nemesis: is told of each nemesis that the plan did not name.
     follows_directions: returns whether the clients are `Directable`.
-    read_evidence, collect_run_facts, parts: give a checkpoint the evidence so far.
-    setup, specs: what the test has made of the nodes so far, and their daemons.
+    read_evidence, parts: give a checkpoint the evidence so far.
     """
 
     def __init__(
         self,
-        experiment: Experiment,
+        run: RunState,
         scenario_player: ScenarioPlayer,
-        workers: EventInterpreter,
         *,
-        leaders: Leaders,
         on_new_nemesis: Callable[[Nemesis], None],
         follows_directions: Callable[[], bool],
         read_evidence: Callable[[Collection[Need]], Evidence],
-        collect_run_facts: Callable[[], dict[str, Value]],
         parts: PartReader,
-        run_path: Path,
-        setup: NodeSetup,
-        specs: Specs,
-        probes: OptionalProbes,
         crashes: CrashSteps,
     ) -> None:
+        experiment, workers = run.experiment, run.workers
         setting = experiment.script
+        assert workers is not None
         assert setting is not None
         assert experiment.plan.script is not None
         pacer = scenario_player.pacer
 
         # Let the workers accept operations from the test, even after their generator has ended.
+        # Their `steering` is how the test intervenes.
         workers.steering.takes_requests = True
         workers.steering.is_paused = not experiment.plan.script.starts_load
 
@@ -212,19 +202,19 @@ class ScriptPlayer:
             clients=self._clients,
             parts=parts,
             read_whole=lambda needs: replace(
-                read_evidence(needs), facts=collect_run_facts() | self.collect_facts()
+                read_evidence(needs), facts=run.collect_facts() | self.collect_facts()
             ),
-            collect_part_facts=lambda: collect_run_facts() | self._collect_part_facts(),
+            collect_part_facts=lambda: run.collect_facts() | self._collect_part_facts(),
             has_exited_daemon=scenario_player.has_exited_daemon,
         )
-        self._run_path = run_path
+        self._run_path = run.directory.path
         self._crashes = crashes
         self._nodes = NodeSteps(
             pacer=pacer,
             experiment=experiment,
-            leaders=leaders,
-            probes=probes,
-            stopped=setup.stopped,
+            leaders=Leaders(run.system, run.cluster.topology, run.timing.wrap_leader_query),
+            probes=run.probes,
+            stopped=run.node_setup.stopped,
         )
         self._hosts = HostSteps(
             pacer=pacer,
@@ -235,8 +225,8 @@ class ScriptPlayer:
         self._daemons = DaemonSteps(
             pacer=pacer,
             experiment=experiment,
-            setup=setup,
-            specs=specs,
+            setup=run.node_setup,
+            specs=run.specs,
             heal_faults=self._faults.heal_restarted,
             on_start=self._clients.restart_recovery_bound,
         )

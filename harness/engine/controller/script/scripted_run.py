@@ -25,7 +25,6 @@ from splitbrain.engine.controller.hosts import Specs
 from splitbrain.engine.controller.phases.replicas import ReplicaEvidence
 from splitbrain.engine.controller.phases.run_state import RunState
 from splitbrain.engine.controller.script.crash_steps import CrashSteps
-from splitbrain.engine.controller.script.leaders import Leaders
 from splitbrain.engine.controller.script.message_steps import require_taps
 from splitbrain.engine.controller.script.node_setup import (
     find_operated_daemons,
@@ -99,19 +98,12 @@ def make_script_player(
         return PeekingCollector(run, tails).collect_logs()
 
     return ScriptPlayer(
-        run.experiment,
+        run,
         scenario_player,
-        run.workers,
-        leaders=Leaders(run.system, run.cluster.topology, run.timing.wrap_leader_query),
         on_new_nemesis=watch_threads,
         follows_directions=cache(partial(_has_directable_clients, run)),
         read_evidence=read_evidence,
-        collect_run_facts=run.collect_facts,
         parts=PartReader(EvidenceSoFar(run.directory), read_new_logs, run.workers.meanings),
-        run_path=run.directory.path,
-        setup=run.node_setup,
-        specs=run.specs,
-        probes=run.probes,
         crashes=CrashSteps(
             run=run, replicas=replicas, read_new_logs=read_new_logs, pacer=scenario_player.pacer
         ),
