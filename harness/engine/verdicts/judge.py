@@ -157,20 +157,14 @@ def _complete_explanations(
     from splitbrain.engine.verdicts.large_values import annotate_large_value_anomalies  # noqa: PLC0415 - slow
     from splitbrain.engine.verdicts.one_connection import annotate_single_connection_anomalies  # noqa: PLC0415
 
-    verdicts = {
-        name: reword_unconfirmed_servers(verdict, checked.evidence)
-        for name, verdict in verdicts.items()
-    }
-    verdicts = {
-        name: annotate_large_value_anomalies(verdict, checked.evidence)
-        for name, verdict in verdicts.items()
-    }
-    return {
-        name: annotate_single_connection_anomalies(
-            verdict, checked.checkers[name], checked.evidence.history
-        )
-        for name, verdict in verdicts.items()
-    }
+    evidence = checked.evidence
+
+    def complete(verdict: Verdict, checker: Checker) -> Verdict:
+        verdict = reword_unconfirmed_servers(verdict, evidence)
+        verdict = annotate_large_value_anomalies(verdict, evidence)
+        return annotate_single_connection_anomalies(verdict, checker, evidence.history)
+
+    return {name: complete(verdict, checked.checkers[name]) for name, verdict in verdicts.items()}
 
 
 def _find_doubts(case: Case, verdicts: Mapping[str, Verdict]) -> Iterator[AppliedRule]:

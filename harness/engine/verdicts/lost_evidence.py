@@ -34,7 +34,7 @@ def select_relevant(
     missing: Sequence[MissingEvidence], checker: Checker | str
 ) -> tuple[MissingEvidence, ...]:
     """Return the missing evidence that a checker depends on. checker: may be a built-in's name."""
-    needs = _look_up_needs(checker) if isinstance(checker, str) else _get_needs(checker)
+    needs = _look_up_needs(checker) if isinstance(checker, str) else frozenset(checker.needs)
     return tuple(item for item in missing if item.affects(needs))
 
 
@@ -124,10 +124,6 @@ def with_earlier_findings(
     return {**verdicts, **kept}
 
 
-def _get_needs(checker: Checker) -> frozenset[Need]:
-    return frozenset(checker.needs)
-
-
 def _look_up_needs(name: str) -> frozenset[Need]:
     """Return the kinds of evidence that the checker with this name needs.
 
@@ -137,7 +133,7 @@ def _look_up_needs(name: str) -> frozenset[Need]:
     name = name.partition("#")[0]
     if catalog.is_builtin("checker", name):
         try:
-            return _get_needs(catalog.checker(name, {}))
+            return frozenset(catalog.checker(name, {}).needs)
         except HarnessError:
             pass
     return frozenset(Need)

@@ -97,8 +97,8 @@ class Pacer:
     """Whether `await_recovery` or the last wait is in progress."""
     _is_last_wait: bool = False
     """Whether the last wait has replaced the player."""
-    _missing_kind_text: str | None = None
-    """Why a last wait would be needed now, such as "no write had succeeded yet"; else None."""
+    _missing_kind: str | None = None
+    """The kind of operation for which a last wait would be needed now; else None."""
     _last_fault_s: float = 0.0
     """The last time at which a fault was seen that was not healed yet."""
 
@@ -131,7 +131,7 @@ class Pacer:
         self.service.read_new_records()
         if self.service.has_faults:
             self._last_fault_s = self.now_s()
-        self._missing_kind_text = self._describe_missing_kind()
+        self._missing_kind = self.service.find_untested_kind()
         next(self._current_wait, None)
 
     # Ending the load.
@@ -164,14 +164,14 @@ class Pacer:
 
     def _prolong_for_missing_kind(self, now_s: float) -> str | None:
         """Begin or continue the last wait, if a kind of operation needs it; return the reason."""
-        reason = self._missing_kind_text
+        kind = self._missing_kind
         is_outage_proved = now_s > self._last_fault_s + self.outage_proof_s
-        if not self._awaits_kinds or reason is None or is_outage_proved:
+        if not self._awaits_kinds or not kind or is_outage_proved:
             return None
 
         if not self._is_last_wait:
             self._begin_last_wait(now_s)
-        return reason if self._is_within_hard_limit(now_s) else None
+        return f"no {kind} had succeeded yet" if self._is_within_hard_limit(now_s) else None
 
     def _begin_last_wait(self, now_s: float) -> None:
         """Let `direct` resume the last wait instead of the player, with a hard limit from now."""
@@ -180,15 +180,8 @@ class Pacer:
         self._current_wait = self._heal_and_await_kinds()
         self._latest_end_s = now_s
 
-    def _describe_missing_kind(self) -> str | None:
-        if kind := self.service.find_untested_kind():
-            return f"no {kind} had succeeded yet"
-        return None
-
     def _heal_and_await_kinds(self) -> Waiting[None]:
-        yield from self._heal_and_wait(
-            lambda: self._missing_kind_text is None, self.has_down_daemon
-        )
+        yield from self._heal_and_wait(lambda: not self._missing_kind, self.has_down_daemon)
         self._is_recovering = False
 
     # Waits for the player.

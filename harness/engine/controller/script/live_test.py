@@ -7,7 +7,7 @@ The test and its run talk through a Unix socket. Each step, such as a fault or a
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from pathlib import Path
 
@@ -104,13 +104,8 @@ class LiveTest:
 @contextmanager
 def follow_test(folder: Path) -> Iterator[LiveTest]:
     """Let the run that this thread prepares take its steps from the test that owns a folder."""
-    test = LiveTest(folder)
-    token = _CURRENT.set(test)
-    try:
+    with closing(LiveTest(folder)) as test, _CURRENT.set(test):
         yield test
-    finally:
-        _CURRENT.reset(token)
-        test.close()
 
 
 def get_live_test() -> LiveTest | None:
