@@ -34,7 +34,6 @@ from typing import (
 )
 
 from .canonical import Json
-from .errors import invalid
 from .wire import WireError
 
 T = TypeVar("T")
@@ -111,11 +110,11 @@ class Codec:
         """Decode a message. Raises: WireError when it is invalid."""
         name = encoded.get(self._tag)
         if not isinstance(name, str) or name not in self._decoders:
-            raise WireError(reason=f"unknown message type {name!r}")
+            raise WireError(f"unknown message type {name!r}")
         kind, fields = self._decoders[name]
         field_count_with_tag = len(fields) + 1
         if len(encoded) != field_count_with_tag and not self._ignores_unknown:
-            raise WireError(reason=f"wrong fields in a message of type {name!r}: {sorted(encoded)}")
+            raise WireError(f"wrong fields in a message of type {name!r}: {sorted(encoded)}")
         return _decode_fields(kind, fields, encoded)
 
 
@@ -133,9 +132,9 @@ def _decode_fields(kind: type[T], fields: Mapping[str, Decode], encoded: Mapping
             values[field] = decode(encoded[field])
         return kind(**values)
     except KeyError as error:
-        raise WireError(reason=f"the field {field!r} is missing") from error
+        raise WireError(f"the field {field!r} is missing") from error
     except ValueError as error:
-        raise WireError(reason=f"the field {field!r}: {error}") from error
+        raise WireError(f"the field {field!r}: {error}") from error
 
 
 def _get_field_types(kind: Any) -> Mapping[str, Any]:  # noqa: ANN401 - a class
@@ -225,7 +224,7 @@ def natural(item: Json) -> int:
     """Return `item` if it is an unsigned 64-bit integer. Raises: ValueError otherwise."""
     if type(item) is int and 0 <= item < 1 << 64:
         return item
-    raise invalid(reason=f"{str(item)[:80]} is not a natural number")
+    raise ValueError(f"{str(item)[:80]} is not a natural number")
 
 
 def _identity(item: Json) -> Json:
@@ -235,7 +234,7 @@ def _identity(item: Json) -> Json:
 def _require(kind: type[T], item: object) -> T:
     if isinstance(item, kind):
         return item
-    raise invalid(reason=f"{str(item)[:80]} is not of type {kind.__name__}")
+    raise ValueError(f"{str(item)[:80]} is not of type {kind.__name__}")
 
 
 def _add_check(decode: Decode, check: Callable[[Any], object]) -> Decode:
@@ -261,7 +260,7 @@ def _make_row_decoder(build: Callable[..., object], kinds: Sequence[Any]) -> Dec
 
     def decode_row(items: Json) -> object:
         if not isinstance(items, list) or len(items) != len(decoders):
-            raise invalid(reason=f"{str(items)[:80]} is not an array of {len(decoders)}")
+            raise ValueError(f"{str(items)[:80]} is not an array of {len(decoders)}")
         return build(*[decode(item) for decode, item in zip(decoders, items, strict=True)])
 
     return decode_row

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar, cast
 
 from .canonical import Json, parse
-from .errors import NodeError, UnknownNameError, invalid
+from .errors import NodeError, UnknownNameError
 
 T = TypeVar("T")
 T2 = TypeVar("T2")
@@ -59,8 +59,8 @@ class NodeOptions:
 def option(name: str, default: Json, read: Callable[[Json], T]) -> T:
     """Declare a field of a dataclass as an option.
 
-    read: parses the JSON value. For a bad one it raises `invalid(...)`, a ValueError that only
-        names the expected format, such as "true or false". `read_config` adds the field's name.
+    read: parses the JSON value. For a bad one it raises a ValueError that only names the expected
+        format, such as "true or false". `read_config` adds the field's name.
     """
     return field(default=read(default), metadata={"name": name, "default": default, "read": read})
 
@@ -96,7 +96,7 @@ def read_config(
     node = read_field("node", _parse_name)
     if node not in addresses:
         raise NodeError(
-            reason=f"configuration: the node {node!r} is not among the peers {sorted(addresses)}"
+            f"configuration: the node {node!r} is not among the peers {sorted(addresses)}"
         )
 
     pace = read_field("pace", _parse_pace, 1)
@@ -130,9 +130,9 @@ def _parse_object(text: str | bytes) -> Mapping[str, Json]:
     try:
         value = parse(text)
     except ValueError as error:
-        raise NodeError(reason=f"the configuration is not JSON: {error}") from error
+        raise NodeError(f"the configuration is not JSON: {error}") from error
     if not isinstance(value, dict):
-        raise NodeError(reason="the configuration is not a JSON object")
+        raise NodeError("the configuration is not a JSON object")
     return value
 
 
@@ -154,18 +154,18 @@ def wrong(*, field: str, expected: str) -> NodeError:
 def _parse_name(value: Json) -> str:
     if isinstance(value, str) and value:
         return value
-    raise invalid(reason="a non-empty string")
+    raise ValueError("a non-empty string")
 
 
 def _parse_pace(value: Json) -> float:
     if type(value) in (int, float) and 0 < cast("float", value) < 1000:
         return cast("float", value)
-    raise invalid(reason="a number above 0")
+    raise ValueError("a number above 0")
 
 
 def _parse_addresses(value: Json) -> Mapping[str, tuple[str, int]]:
     if not isinstance(value, dict) or not value:
-        raise invalid(reason='an object of "node": ["host", port]')
+        raise ValueError('an object of "node": ["host", port]')
     addresses = {}
     for node, address in value.items():
         match address:
@@ -186,7 +186,7 @@ def integer(least: int, most: int | None = None) -> Callable[[Json], int]:
     def read(value: Json) -> int:
         if type(value) is not int or value < least or (most is not None and value > most):
             range_text = f", {least} or more" if most is None else f" from {least} to {most}"
-            raise invalid(reason=f"an integer{range_text}")
+            raise ValueError(f"an integer{range_text}")
         return value
 
     return read
@@ -195,7 +195,7 @@ def integer(least: int, most: int | None = None) -> Callable[[Json], int]:
 def truth(value: Json) -> bool:
     """Parse true or false."""
     if not isinstance(value, bool):
-        raise invalid(reason="true or false")
+        raise ValueError("true or false")  # noqa: TRY004 - as all parsers do
     return value
 
 
@@ -204,7 +204,7 @@ def one_of(kind: type[E]) -> Callable[[Json], E]:
 
     def read(value: Json) -> E:
         if value not in list(kind):
-            raise invalid(reason=f"one of {', '.join(kind)}")
+            raise ValueError(f"one of {', '.join(kind)}")
         return kind(value)
 
     return read
@@ -213,7 +213,7 @@ def one_of(kind: type[E]) -> Callable[[Json], E]:
 def names(value: Json) -> tuple[str, ...]:
     """Parse a list of names."""
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-        raise invalid(reason="a list of names")
+        raise ValueError("a list of names")
     return tuple(map(str, value))
 
 
@@ -227,7 +227,7 @@ def timeouts(value: Json) -> tuple[int, int]:
     match value:
         case [int(low), int(high)] if 0 < low <= high and bool not in (type(low), type(high)):
             return low * _MS, high * _MS
-    raise invalid(reason="[least, greatest] in milliseconds")
+    raise ValueError("[least, greatest] in milliseconds")
 
 
 def nullable(read: Callable[[Json], T]) -> Callable[[Json], T | None]:
@@ -237,6 +237,6 @@ def nullable(read: Callable[[Json], T]) -> Callable[[Json], T | None]:
         try:
             return None if value is None else read(value)
         except ValueError as error:
-            raise invalid(reason=f"{error}, or null") from None
+            raise ValueError(f"{error}, or null") from None
 
     return read_unless_null

@@ -233,12 +233,12 @@ def _lock(path: Path, descriptor: int) -> None:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        raise NodeError(reason=f"the log {path} is in use by another daemon") from error
+        raise NodeError(f"the log {path} is in use by another daemon") from error
 
 
 def _require_identity(path: Path, frame: tuple[Json, ...], identity: Mapping[str, Json]) -> None:
     if frame != (dict(identity),):
-        raise NodeError(reason=f"the log {path} belongs to {list(frame)}, not to {dict(identity)}")
+        raise NodeError(f"the log {path} belongs to {list(frame)}, not to {dict(identity)}")
 
 
 def _sync_directory(path: Path) -> None:
@@ -290,7 +290,7 @@ def _require_torn_tail(path: Path, data: bytes, offset: int, number: int, parse:
         frame = _decode_frame(data, later_offset, parse)
         if frame is not None and frame.number >= number:
             raise NodeError(
-                reason=f"the log {path} is damaged at byte {offset}, and good data follows at byte "
+                f"the log {path} is damaged at byte {offset}, and good data follows at byte "
                 f"{later_offset}: this node has lost acknowledged data; restore the file, or "
                 f"replace the node by a new member"
             )

@@ -44,10 +44,7 @@ class RequestError(Exception):
 
 
 class NodeError(Exception):
-    """The node cannot start or continue. reason: one line for the operator."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
+    """The node cannot start or continue. Its message is one line for the operator."""
 
 
 def io_error(what: str, error: OSError) -> NodeError:
@@ -62,11 +59,6 @@ class UnknownNameError(NodeError):
         super().__init__(f"configuration: there is no {word} {name!r}; there are {sorted(known)}")
         self.word = word
         self.name = name
-
-
-def invalid(reason: str) -> ValueError:
-    """Return the error of a parser, for data of any kind."""
-    return ValueError(reason)
 
 
 def refusal(error: RequestError) -> dict[str, Json]:

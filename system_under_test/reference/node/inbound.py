@@ -109,5 +109,5 @@ class Inbound(asyncio.Protocol):
                 self._receiver.on_hello(self, node)
                 self.node = node
             case _:
-                raise WireError(reason="the first frame must be a hello")
+                raise WireError("the first frame must be a hello")
         self._has_hello = True

@@ -111,7 +111,7 @@ def replay_records(records: Iterable[Json], apply: Callable[[Json], None]) -> No
         try:
             apply(record)
         except ValueError as error:
-            raise NodeError(reason=f"invalid log record: {error}: {str(record)[:100]}") from error
+            raise NodeError(f"invalid log record: {error}: {str(record)[:100]}") from error
 
 
 def make_replay(kind: Callable[[], S]) -> Callable[[Iterable[Json]], S]:

@@ -155,7 +155,7 @@ class Shell:
         self._clients.add(connection)
         request_id = value.get("id")
         if not isinstance(request_id, int | str | None):
-            raise WireError(reason="the id of a request must be a number or a string")
+            raise WireError("the id of a request must be a number or a string")
 
         try:
             if "admin" in value:
@@ -179,7 +179,7 @@ class Shell:
     def on_hello(self, connection: Inbound, node: str) -> None:
         """Handle a new connection of another node; it replaces an older one, which may be dead."""
         if node not in self._links:
-            raise WireError(reason=f"the node {node!r} is not a peer")
+            raise WireError(f"the node {node!r} is not a peer")
         older = self._peers.get(node)
         self._peers[node] = connection
         if older is not None:

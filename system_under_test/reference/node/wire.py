@@ -16,9 +16,6 @@ _LENGTH = struct.Struct(">I")
 class WireError(ValueError):
     """Invalid data was received; the connection cannot be used any more."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-
 
 def encode_frame(value: Mapping[str, Json]) -> bytes:
     """Return the bytes of one frame.
@@ -27,7 +24,7 @@ def encode_frame(value: Mapping[str, Json]) -> bytes:
     """
     body = compact_bytes(value)
     if len(body) > MAX_FRAME_BYTES:
-        raise WireError(reason=f"a frame of {len(body)} bytes is longer than {MAX_FRAME_BYTES}")
+        raise WireError(f"a frame of {len(body)} bytes is longer than {MAX_FRAME_BYTES}")
     return _LENGTH.pack(len(body)) + body
 
 
@@ -48,9 +45,7 @@ class FrameDecoder:
             while len(self._buffer) - offset >= _LENGTH.size:
                 (length,) = _LENGTH.unpack_from(self._buffer, offset)
                 if length > MAX_FRAME_BYTES:
-                    raise WireError(
-                        reason=f"a frame of {length} bytes is longer than {MAX_FRAME_BYTES}"
-                    )
+                    raise WireError(f"a frame of {length} bytes is longer than {MAX_FRAME_BYTES}")
                 end = offset + _LENGTH.size + length
                 if len(self._buffer) < end:
                     return
@@ -65,7 +60,7 @@ def _decode_object(body: bytes) -> Mapping[str, Json]:
     try:
         value = parse(body)
     except ValueError as error:
-        raise WireError(reason=f"a frame is not JSON: {error}") from error
+        raise WireError(f"a frame is not JSON: {error}") from error
     if not isinstance(value, dict):
-        raise WireError(reason="a frame is not a JSON object")
+        raise WireError("a frame is not a JSON object")
     return value

@@ -7,7 +7,6 @@ from enum import StrEnum
 
 from ..canonical import Json
 from ..config import NodeOptions, integer, milliseconds, names, one_of, option
-from ..errors import invalid
 from .kinds import KINDS
 
 
@@ -24,7 +23,7 @@ class Overflow(StrEnum):
 def kinds(value: Json) -> frozenset[str]:
     """Parse a list of actor kinds."""
     if not isinstance(value, list) or not all(kind in KINDS for kind in value):
-        raise invalid(reason=f"a list of some of {', '.join(KINDS)}")
+        raise ValueError(f"a list of some of {', '.join(KINDS)}")
     return frozenset(map(str, value))
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ..canonical import Json
-from ..errors import invalid
 from ..protocol import make_replay, needs_compaction
 
 
@@ -36,7 +35,7 @@ class Stored:
             case ["state", str(path), int(version), state]:
                 self.states[path] = version, state
             case _:
-                raise invalid(reason="unknown kind of record")
+                raise ValueError("unknown kind of record")
         self.written += 1
 
     def needs_compaction(self, least: int) -> bool:

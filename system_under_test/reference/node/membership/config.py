@@ -11,13 +11,12 @@ from dataclasses import dataclass
 
 from ..canonical import Json
 from ..config import NodeOptions, integer, milliseconds, names, option
-from ..errors import invalid
 
 
 def threshold(value: Json) -> float:
     """Parse a threshold of phi."""
     if type(value) not in (int, float) or not 0 < value <= 100:  # type: ignore[operator]
-        raise invalid(reason="a number above 0, up to 100")
+        raise ValueError("a number above 0, up to 100")
     return float(value)  # type: ignore[arg-type]
 
 

@@ -13,7 +13,6 @@ from typing import Annotated
 
 from ..canonical import Json, canonical_text, parse
 from ..codec import Codec, value
-from ..errors import invalid
 from ..protocol import replay_records, require_operation, require_text
 
 
@@ -74,12 +73,12 @@ class Member:
         match item:
             case [str(name), int(incarnation), str(status), metadata] if incarnation > 0:
                 return cls(name, incarnation, Status(status), canonical_text(metadata))
-        raise invalid(reason=f"invalid member: {str(item)[:200]}")
+        raise ValueError(f"invalid member: {str(item)[:200]}")
 
 
 def _require_sender(members: tuple[Member, ...]) -> None:
     if not members:
-        raise invalid(reason="the sender is missing")
+        raise ValueError("the sender is missing")
 
 
 @value

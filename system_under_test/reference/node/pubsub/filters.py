@@ -13,7 +13,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
-from ..errors import invalid
 from .regex import Pattern
 
 MAX_TOPIC = 256
@@ -62,7 +61,7 @@ def filter_of(text: str) -> Filter:
     levels = tuple(text.split("/"))
     has_partial_wildcard = any(len(level) > 1 and {*level} & {"+", "#"} for level in levels)
     if "#" in levels[:-1] or has_partial_wildcard:
-        raise invalid(reason="+ and # must be whole levels, and # the last one")
+        raise ValueError("+ and # must be whole levels, and # the last one")
     return Levels(levels) if {*levels} & {"+", "#"} else Exact(text)
 
 
@@ -70,9 +69,9 @@ def require_topic(text: str) -> None:
     """Check that a topic can be published to. Raises: ValueError."""
     _require_length(text)
     if text.startswith(REGEX) or {*text} & {*"+#"}:
-        raise invalid(reason=f"a topic has no + and no #, and does not begin with {REGEX}")
+        raise ValueError(f"a topic has no + and no #, and does not begin with {REGEX}")
 
 
 def _require_length(text: str) -> None:
     if not 0 < len(text) <= MAX_TOPIC:
-        raise invalid(reason=f"a topic has 1 to {MAX_TOPIC} characters")
+        raise ValueError(f"a topic has 1 to {MAX_TOPIC} characters")

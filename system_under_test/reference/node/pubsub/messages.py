@@ -12,7 +12,6 @@ from typing import Annotated, TypeAlias
 
 from ..canonical import Json, compact_text
 from ..codec import Codec, from_object, named_value
-from ..errors import invalid
 from ..protocol import bad_request, require_operation
 from .filters import filter_of, require_topic
 from .subscriptions import Subscription
@@ -84,7 +83,7 @@ MAX_VALUE = 65_536
 
 def _require_short(value: Json) -> None:
     if len(compact_text(value)) > MAX_VALUE:
-        raise invalid(reason=f"a value has at most {MAX_VALUE} characters as JSON")
+        raise ValueError(f"a value has at most {MAX_VALUE} characters as JSON")
 
 
 Topic: TypeAlias = Annotated[str, require_topic]

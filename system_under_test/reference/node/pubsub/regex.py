@@ -13,8 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
-from ..errors import invalid
-
 MAX_PATTERN = 128
 """Maximum length of a pattern, in characters: it limits the number of states."""
 
@@ -56,11 +54,11 @@ class Pattern:
     def __init__(self, text: str) -> None:
         """Compile a pattern. Raises: ValueError with the reason."""
         if len(text) > MAX_PATTERN:
-            raise invalid(reason=f"a pattern has at most {MAX_PATTERN} characters")
+            raise ValueError(f"a pattern has at most {MAX_PATTERN} characters")
         parser = _Parser(text)
         self._code = parser.parse_alternatives()
         if parser.next:
-            raise invalid(reason=f"unexpected {parser.next!r}")
+            raise ValueError(f"unexpected {parser.next!r}")
 
     def matches(self, text: str) -> bool:
         """Return whether the pattern matches the whole text."""
@@ -139,7 +137,7 @@ class _Parser:
         if character == "(":
             code = self.parse_alternatives()
             if self.next != ")":
-                raise invalid(reason="missing ')'")
+                raise ValueError("missing ')'")
             self._position += 1
             return code
         if character == "[":
@@ -149,7 +147,7 @@ class _Parser:
         if character == "\\":
             character = self._next_character()
         elif character in _SPECIAL:
-            raise invalid(reason=f"nothing to repeat before {character!r}")
+            raise ValueError(f"nothing to repeat before {character!r}")
         return [_consume(character.__eq__)]
 
     def _parse_class(self) -> Callable[[str], bool]:
@@ -174,7 +172,7 @@ class _Parser:
 
     def _next_character(self) -> str:
         if not self.next:
-            raise invalid(reason="unexpected end")
+            raise ValueError("unexpected end")
         self._position += 1
         return self._text[self._position - 1]
 

@@ -19,7 +19,6 @@ from dataclasses import dataclass, field
 
 from ..canonical import Json
 from ..codec import from_json, to_json
-from ..errors import invalid
 from ..protocol import make_replay
 from .messages import Published
 from .subscriptions import Subscription, Table
@@ -54,7 +53,7 @@ class Stored:
             case ["last", int(last)]:
                 self.last = max(self.last, last)
             case _:
-                raise invalid(reason="unknown kind of record")
+                raise ValueError("unknown kind of record")
 
 
 def list_needed_records(

@@ -16,12 +16,11 @@ from ..config import (
     truth,
     wrong,
 )
-from ..errors import invalid
 
 
 def _parse_lease_reads(value: Json) -> bool:
     if value not in ("index", "lease"):
-        raise invalid(reason='"index" or "lease"')
+        raise ValueError('"index" or "lease"')
     return value == "lease"
 
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from ..canonical import Json
-from ..errors import invalid
 
 NO_OP = "null"
 """The command of a leader's first entry in its term."""
@@ -31,7 +30,7 @@ class Entry(NamedTuple):
             term, text = item
             if type(term) is int and term > 0 and type(text) is str and text.isascii():
                 return cls(term, text)
-        raise invalid(reason=f"invalid entry: {str(item)[:100]}")
+        raise ValueError(f"invalid entry: {str(item)[:100]}")
 
 
 def next_hash(previous: bytes, entry: Entry) -> bytes:

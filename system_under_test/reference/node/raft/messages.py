@@ -10,18 +10,17 @@ import re
 from typing import Annotated, TypeAlias
 
 from ..codec import Codec, named_value
-from ..errors import invalid
 from .log import Entry
 
 
 def _require_ascii(text: str) -> None:
     if not text.isascii():
-        raise invalid(reason="the text is not ASCII")
+        raise ValueError("the text is not ASCII")
 
 
 def _require_hash(text: str) -> None:
     if not re.fullmatch("[0-9a-f]{16}", text):
-        raise invalid(reason=f"{text[:80]!r} is not a hash")
+        raise ValueError(f"{text[:80]!r} is not a hash")
 
 
 Hash: TypeAlias = Annotated[str, _require_hash]

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ..canonical import Json, canonical_text, parse
-from ..errors import invalid
 from .log import Base
 
 
@@ -62,7 +61,7 @@ class Snapshot:
                 snapshot = cls(base=Base(index, term, bytes.fromhex(log_hash)), text=text)
                 snapshot.state()  # raises if the text is invalid
                 return snapshot
-        raise invalid(reason="the snapshot is damaged")
+        raise ValueError("the snapshot is damaged")
 
     @property
     def digest(self) -> str:
@@ -76,7 +75,7 @@ class Snapshot:
             case {"members": list(members), "sessions": list(sessions), "store": list(store)}:
                 names = tuple(str(member) for member in members)
                 return State(members=names, sessions=sessions, store=store)
-        raise invalid(reason="a snapshot holds members, sessions and a store")
+        raise ValueError("a snapshot holds members, sessions and a store")
 
 
 def compute_digest(text: str) -> str:

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from ..canonical import Json, canonical_text, parse
-from ..errors import invalid
 from .command import Command, Outcome, decode_log_command
 from .operations import NULL, OPERATIONS, append, poll, write
 from .snapshot import State
@@ -102,7 +101,7 @@ class Store:
         self._values.clear()
         for pair in content:
             if not isinstance(pair, list) or len(pair) != 2:
-                raise invalid(reason=f"invalid pair of key and value: {str(pair)[:80]}")
+                raise ValueError(f"invalid pair of key and value: {str(pair)[:80]}")
             self._values[canonical_text(pair[0])] = canonical_text(pair[1])
 
     def content(self) -> list[Json]:
@@ -210,7 +209,7 @@ class Sessions:
                         sequence, last_used, Outcome(index, applied, value=value)
                     )
                 case _:
-                    raise invalid(reason=f"invalid session: {str(row)[:80]}")
+                    raise ValueError(f"invalid session: {str(row)[:80]}")
 
 
 class StateMachine:

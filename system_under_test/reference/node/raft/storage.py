@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ..canonical import Json
-from ..errors import invalid
 from ..protocol import make_replay
 from .log import Base, Entry
 from .snapshot import Snapshot
@@ -48,7 +47,7 @@ class Stored:
                 self.snapshot = Snapshot.from_json(content)
                 self.entries.clear()
             case _:
-                raise invalid(reason="unknown kind of record, or out of order")
+                raise ValueError("unknown kind of record, or out of order")
 
 
 def state_record(term: int, vote: str | None) -> Json:

@@ -17,7 +17,6 @@ from typing import TypeAlias
 
 from ..canonical import Json
 from ..codec import decoder
-from ..errors import invalid
 
 Dot: TypeAlias = tuple[str, int]
 """The id of a write: its creator, and a number that increases with each write of that actor."""
@@ -90,7 +89,7 @@ class Seen:
             ):
                 return cls(_decode_clock(clock), frozenset(_decode_dots(dots)))
             case _:
-                raise invalid(reason="a context must be an object with a clock and dots")
+                raise ValueError("a context must be an object with a clock and dots")
 
 
 NOTHING = Seen()

@@ -25,7 +25,6 @@ from typing import TypeAlias
 
 from ..canonical import Json
 from ..codec import from_json
-from ..errors import invalid
 from ..protocol import needs_compaction, replay_records
 from .cell import CausalWrite, Cell
 from .config import Level
@@ -76,7 +75,7 @@ class NeededRecords:
             case ["order-anew", _]:
                 self._raft_records[:] = [record]
             case _:
-                raise invalid(reason="unknown kind of record")
+                raise ValueError("unknown kind of record")
 
     def needs_compaction(self, least: int) -> bool:
         """Return whether the log has at least `least` records, and most of them are obsolete."""
@@ -120,7 +119,7 @@ class Stored:
                 # `NeededRecords` has already dropped the records that these replace.
                 self.order.extend(inner)
             case _:
-                raise invalid(reason="unknown kind of record")
+                raise ValueError("unknown kind of record")
 
 
 def replay(records: Iterable[Json]) -> Stored:
