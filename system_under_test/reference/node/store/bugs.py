@@ -5,7 +5,7 @@ triggers it.
 
 Small bugs use `overriding`, which creates a subclass of `Policy` with the given members. A lambda
 replaces a method, and so gets the policy as its first argument. If a constant is given for a
-method, as in `drops_hint=True`, the method always returns that constant.
+method, as in `session_is_served=True`, the method always returns that constant.
 
 A *cell* holds a replica's versions of one key. A *dot* (actor, number) identifies a write, and the
 *context* of a write is the set of writes that its client had seen.

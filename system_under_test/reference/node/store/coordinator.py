@@ -70,14 +70,13 @@ class Coordinator:
 
     # -- requests
 
-    def may_coordinate(self, request: Request) -> bool:
-        """Return whether this node may execute a request, rather than forward it to a replica."""
-        if request.is_read or request.level is Level.STRONG:
-            return True
-        return self._replica.holds(request.key)
-
     def choose_delegate(self, request: Request) -> str | None:
-        """Return the replica to forward a write to, or None if this node must act as a stand-in."""
+        """Return the replica to forward a write to, or None if this node must coordinate it.
+
+        At EVENTUAL, a node that does not replicate the key coordinates only as a stand-in.
+        """
+        if request.level is Level.STRONG or self._replica.holds(request.key):
+            return None
         replicas = self._replica.replicas(request.key)
         for node in replicas:
             if self._peers.is_online(node):

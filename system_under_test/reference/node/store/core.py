@@ -15,6 +15,7 @@ checkers. Each overrides a decision of the `Policy` in policy.py.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -63,10 +64,9 @@ PARTS = 32
 
 @dataclass(frozen=True, slots=True)
 class ForwardedRequest:
-    """A request that was forwarded to another node."""
+    """A write that was forwarded to another node. Reads never are."""
 
     requester: Requester
-    request: Request
     deadline_ns: int
 
 
@@ -138,7 +138,7 @@ class StoreCore:
             # Once per heartbeat, deliver the writes that were kept for unreachable replicas.
             self.handoff.hand_off()
         self.replica.delete_tombstones()
-        self._expire_sent_forwards()
+        self._expire_sent_forwards(self._outbox.now_ns)
         self._forget_received_forwards()
         self._arm_timer()
         self._outbox.compact()
@@ -190,25 +190,20 @@ class StoreCore:
             # The write goes to the Raft leader, if one is known.
             leader = self.sequencer.leader
             return None if leader == self.options.node else leader
-        if self.coordinator.may_coordinate(request):
-            return None
-        # This is an EVENTUAL write of a key that this node does not replicate.
         return self.coordinator.choose_delegate(request)
 
     def _on_stop(self) -> None:
         self.quorums.stop()
         self.causal.stop()
         self.sequencer.stop()
-        for forwarded in self._sent_forwards.values():
-            self._give_up_forward(forwarded)
-        self._sent_forwards.clear()
+        self._expire_sent_forwards(math.inf)
 
     # -- forwarded requests
 
     def _forward(self, requester: Requester, request: Request, node: str) -> None:
         message_id = self._outbox.next_number()
         deadline_ns = self._outbox.now_ns + self.options.timeout_ns
-        self._sent_forwards[message_id] = ForwardedRequest(requester, request, deadline_ns)
+        self._sent_forwards[message_id] = ForwardedRequest(requester, deadline_ns)
         self._outbox.send(node, Forward(id=message_id, request=request.to_json()))
 
     def _on_forward_request(self, sender: str, message: Forward) -> None:
@@ -243,20 +238,12 @@ class StoreCore:
         for forward_id in expired:
             del self._received_forwards[forward_id]
 
-    def _expire_sent_forwards(self) -> None:
+    def _expire_sent_forwards(self, now_ns: float) -> None:
+        """Answer the unanswered writes that are due with "timeout": they may still take effect."""
         for message_id, forwarded in list(self._sent_forwards.items()):
-            if self._outbox.now_ns >= forwarded.deadline_ns:
+            if now_ns >= forwarded.deadline_ns:
                 del self._sent_forwards[message_id]
-                self._give_up_forward(forwarded)
-
-    def _give_up_forward(self, forwarded: ForwardedRequest) -> None:
-        """Answer a forwarded request with an error, since the other node has not answered.
-
-        A write may still take effect, so it gets "timeout". A read gets "unavailable".
-        """
-        self._outbox.refuse(
-            forwarded.requester, "unavailable" if forwarded.request.is_read else "timeout"
-        )
+                self._outbox.refuse(forwarded.requester, "timeout")
 
     # -- time
 

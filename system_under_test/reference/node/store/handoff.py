@@ -83,7 +83,7 @@ class HintedHandoff:
         self._outbox.send(owner, Put(id=put_id, level=level, key=key, cell=cell, owner=None))
 
         # Only a planted bug drops a hint before its owner has acknowledged it.
-        if self._policy.drops_hint(acknowledged=False):
+        if self._policy.drops_hint:
             self._on_handed_off(handoff)
 
     def _on_handed_off(self, handoff: _Handoff) -> None:

@@ -23,6 +23,8 @@ class Policy:
     """Whether a read at the consistency level STRONG ensures that W replicas have its result."""
     persists = True
     """A replica makes a cell durable before it acknowledges."""
+    drops_hint = False
+    """A hint is deleted as soon as it is sent."""
 
     def __init__(self, options: Options) -> None:
         self.options = options
@@ -96,10 +98,6 @@ class Policy:
         return None if all(cell == chosen for cell in cells) else chosen
 
     # -- persistence
-
-    def drops_hint(self, *, acknowledged: bool) -> bool:
-        """Return whether a sent hint may be deleted."""
-        return acknowledged
 
     def may_delete_tombstone(self, age_ns: int, *, confirmed: bool) -> bool:
         """Return whether a tombstone may be deleted. confirmed: all replicas have it."""
