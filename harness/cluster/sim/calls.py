@@ -65,7 +65,6 @@ class _Call:
     payload: bytes
     on_response: OnMessage
     rng: Keyed
-    has_reached_node: bool = False
     done: bool = False
     # The recorder's number for the request, and later for the reply.
     record: int | None = None
@@ -183,7 +182,6 @@ class SimCalls:
         self.recorder.mark_arrived(call.record)
         self._last_token += 1
         call.token = self._last_token
-        call.has_reached_node = True
         self._open_calls.setdefault(call.node, {})[self._last_token] = call
         node.take(RequestedBytes(self._last_token, call.payload))
 
@@ -240,7 +238,7 @@ class SimCalls:
     def _expire(self, call: _Call) -> None:
         if call.done:
             return
-        if call.has_reached_node:
+        if call.token:  # it has reached the node
             self._respond(call, NoReply(f"{call.node}: timed out"))
         else:
             self._respond(call, Unreachable(f"cannot connect to {call.node}: timed out"))

@@ -84,13 +84,11 @@ class SimDaemons(Daemons):
     """Kills, pauses and starts daemons."""
 
     nodes: Mapping[str, SimNode]
-    start: Callable[[str], None]
-    """Schedules the start of a node's daemon."""
     daemon: str = "node"
     """The name of the one daemon of each node."""
     ended: bool = False
     """Set by the simulator when the run is over, after which no daemon is started or resumed."""
-    start_times_ns: list[int] = field(default_factory=list)
+    _start_times_ns: list[int] = field(default_factory=list)
     """The times for which starts were scheduled."""
     _layers: DaemonLayers = field(default_factory=DaemonLayers)
 
@@ -116,7 +114,7 @@ class SimDaemons(Daemons):
             self.settle(node)
 
     def last_start_ns(self) -> int | None:
-        return max(self.start_times_ns, default=None)
+        return max(self._start_times_ns, default=None)
 
     def running(self, node: str) -> Mapping[str, bool]:
         """Return whether a node's daemon runs, keyed by the daemon's name.
@@ -166,18 +164,29 @@ class SimDaemons(Daemons):
             return
         target = self.nodes[node]
         if target.life is None:
-            self.start(node)
+            self.start_later(node)
         elif held is Hold.PAUSED:
             target.pause()
         else:
             target.resume()
 
-    def may_start(self, node: str) -> bool:
-        held = self._layers.held((node, self.daemon))
-        return not self.ended and held is not Hold.DOWN
+    def start_later(self, node: str) -> None:
+        """Schedule the start of a node's daemon, after a random boot time."""
+        target = self.nodes[node]
+        low, high = target.boot_ns
+        delay_ns = low + target.rng.child("boot", target.boots).integer(high - low)
+        target.starting += 1  # while a start is pending, the daemon is not reported as dead
+        self._start_times_ns.append(target.time.now_ns + delay_ns)
+        target.time.after(delay_ns, self._start, target, target.boots)
 
-    def is_paused(self, node: str) -> bool:
-        return self._layers.held((node, self.daemon)) is Hold.PAUSED
+    def _start(self, target: SimNode, boots_when_scheduled: int) -> None:
+        """Start a daemon, unless it has been started or is held down since this was scheduled."""
+        target.starting -= 1
+        held = self._layers.held((target.name, self.daemon))
+        if target.boots == boots_when_scheduled and not self.ended and held is not Hold.DOWN:
+            target.start()
+            if held is Hold.PAUSED:
+                target.pause()
 
     def _hold(
         self,

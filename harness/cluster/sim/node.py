@@ -67,6 +67,8 @@ class SimNode:
     rng: Keyed
     busy_ns: int
     """How long a batch takes."""
+    boot_ns: tuple[int, int]
+    """Minimum and maximum time until a started daemon runs."""
     boot: Boot
     """Starts an incarnation."""
     send: Send

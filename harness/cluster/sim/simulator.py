@@ -17,7 +17,7 @@ from splitbrain.cluster.sim.kind import KIND
 from splitbrain.cluster.sim.network import SimNetwork, Take
 from splitbrain.cluster.sim.node import SimNode
 from splitbrain.cluster.sim.record import Recorder
-from splitbrain.cluster.sim.swarm import CALM, Swarm, draw_swarm
+from splitbrain.cluster.sim.swarm import CALM, draw_swarm
 from splitbrain.cluster.sim.virtual_time import VirtualTime
 from splitbrain.core.client import Pushed, Request, Response
 from splitbrain.core.cluster import Cluster
@@ -61,12 +61,9 @@ class Simulator(Cluster):
         self._recorder: Recorder | None = None
         self._nodes: dict[str, SimNode] = {}
         self._calls: SimCalls | None = None
-        self._network: SimNetwork | None = None
-        self._swarm: Swarm = CALM
-        self._rng = Keyed.of(0)
 
         # The facets, through which nemeses inject faults. `deploy` creates the missing ones.
-        self._daemons = SimDaemons(nodes=self._nodes, start=self._start_later)
+        self._daemons = SimDaemons(nodes=self._nodes)
         self.network: Network | None = None
         self.daemons: Daemons = self._daemons
         self.clocks: Clocks | None = None
@@ -81,8 +78,7 @@ class Simulator(Cluster):
 
     def deploy(self, system: Simulated, seed: int) -> Mapping[str, Sequence[DaemonSpec]]:
         """Deploy a system into the world that this seed draws."""
-        swarm = self._swarm = draw_swarm(seed) if self._has_swarm else CALM
-        self._rng = Keyed.of(seed, "sim")
+        swarm = draw_swarm(seed) if self._has_swarm else CALM
         names = self.topology.nodes
         # Creating a node requires the network and its recorder, which in turn need parts of each
         # node: its clock, and its function that receives a message (its taker). So both
@@ -91,7 +87,7 @@ class Simulator(Cluster):
         recorder = Recorder(self._time, system.message_kind, clocks, self._keeps_messages)
         self._recorder = recorder if self._keeps_messages else None
         takers: dict[str, Take] = {}
-        self._network = SimNetwork(
+        network = self.network = SimNetwork(
             time=self._time,
             nodes=names,
             seed=seed,
@@ -107,21 +103,20 @@ class Simulator(Cluster):
             seed=seed,
             swarm=swarm,
             recorder=recorder,
-            is_silent=self._network.is_silent,
+            is_silent=network.is_silent,
         )
         for name in names:
-            self._nodes[name] = self._create_node(name, system, self._network, self._calls)
+            self._nodes[name] = self._create_node(name, system, seed, network, self._calls)
             takers[name] = self._nodes[name].take
             clocks[name] = self._nodes[name].clock
 
         # Each node has one daemon, which is named after the system.
         daemon = str(getattr(system, "name", "node"))
         self._daemons.daemon = daemon
-        self.network = self._network
         self.clocks = SimClocks(clocks)
         self.disks = SimDisks({name: node.disk for name, node in self._nodes.items()}, self._time)
         # `settle` starts, pauses or resumes a node's daemon, as the active faults require.
-        self.hosts = SimHosts(self._nodes, self._daemons.settle, self._network)
+        self.hosts = SimHosts(self._nodes, self._daemons.settle, network)
         # Send the system's admin requests directly to the simulated nodes, instead of over TCP.
         system.ask_by(self._query_all)
         return {name: [DaemonSpec(name=daemon, argv=("/simulated",))] for name in names}
@@ -174,7 +169,7 @@ class Simulator(Cluster):
         Raises: SetupError naming the node, with the last line of its log.
         """
         for name in specs:
-            self._start_later(name)
+            self._daemons.start_later(name)
         nodes = self._nodes.values()
         self._time.run_until(
             lambda: all(node.boots > 0 for node in nodes), self._time.now_ns + START_LIMIT_NS
@@ -197,10 +192,10 @@ class Simulator(Cluster):
     # -- internals
 
     def _create_node(
-        self, name: str, system: Simulated, network: SimNetwork, calls: SimCalls
+        self, name: str, system: Simulated, seed: int, network: SimNetwork, calls: SimCalls
     ) -> SimNode:
-        swarm = self._swarm
-        rng = self._rng.child("node", name)
+        swarm = network.swarm
+        rng = Keyed.of(seed, "sim").child("node", name)
         # Draw how fast the clock drifts, in parts per million, from -rate_ppm to +rate_ppm.
         rate_ppm = rng.integer(2 * swarm.rate_ppm + 1) - swarm.rate_ppm
         clock = NodeClock(time=self._time, rate_ppm=rate_ppm)
@@ -215,6 +210,7 @@ class Simulator(Cluster):
             disk=SimDisk(rng=rng.child("disk"), swarm=swarm, data=bytearray()),
             rng=rng,
             busy_ns=swarm.busy_ns,  # how long the node takes to handle a batch of events
+            boot_ns=swarm.boot_ns,
             boot=boot,
             send=network.send,
             push=calls.send_push,
@@ -232,21 +228,3 @@ class Simulator(Cluster):
             if answer is not None:
                 answers[name] = answer
         return answers
-
-    def _start_later(self, name: str) -> None:
-        """Schedule the start of a node's daemon, after a random boot time."""
-        node = self._nodes[name]
-        low, high = self._swarm.boot_ns
-        delay_ns = low + node.rng.child("boot", node.boots).integer(high - low)
-        node.starting += 1  # while a start is pending, the daemon is not reported as dead
-        self._daemons.start_times_ns.append(self._time.now_ns + delay_ns)
-        self._time.after(delay_ns, self._start, name, node.boots)
-
-    def _start(self, name: str, boots_when_scheduled: int) -> None:
-        """Start a daemon, unless it has been started or is held down since this was scheduled."""
-        node = self._nodes[name]
-        node.starting -= 1
-        if node.boots == boots_when_scheduled and self._daemons.may_start(name):
-            node.start()
-            if self._daemons.is_paused(name):
-                node.pause()
