@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any
 
 from splitbrain.core.errors import UsageError
+from splitbrain.core.script import Remark
 from splitbrain.engine.controller.background import in_background
 from splitbrain.pytest_plugin.steps.client import BackgroundClient, LiveClient
 from splitbrain.pytest_plugin.steps.conditions import require_function
@@ -30,6 +31,7 @@ __tracebackhide__ = True
 
 _TAKE_NO_STEP = frozenset({"attempt", "client", "host", "others", "peer_address", "record"})
 """The methods that return at once, and so need no `await`."""
+_UNAWAITED = Remark("this step was never taken; write `await` before it", spoils_test=True)
 
 
 class Async:
@@ -118,7 +120,7 @@ class AsyncStep(Handle, Coroutine[Any, Any, Any]):
         self._line = find_calling_line()
         self._id = next(connection.ids)
         self._coroutine: Coroutine[Any, Any, object] | None = None
-        connection.unawaited_lines[self._id] = self._line
+        connection.pending_remarks[self._id] = _UNAWAITED, self._line
 
     def __repr__(self) -> str:
         return f"<step at {self._line}>"
@@ -161,7 +163,7 @@ class AsyncStep(Handle, Coroutine[Any, Any, Any]):
 
     def _begin(self) -> Coroutine[Any, Any, object]:
         if self._coroutine is None:
-            del self._connection.unawaited_lines[self._id]
+            del self._connection.pending_remarks[self._id]
             self._coroutine = self._run()
         return self._coroutine
 

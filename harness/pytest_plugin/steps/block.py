@@ -353,15 +353,12 @@ class Block:
             return False
         if isinstance(error, (*ENDS_OF_SESSION, SystemExit)) or is_from_signal_handler(error):
             return True
-        return self._has_unanswered_step()
-
-    def _has_unanswered_step(self) -> bool:
         # The connection is unusable from the sending of a step until its answer has come.
-        return not self._connection.is_usable
+        return not self.takes_steps
 
     def _end_script(self, error: BaseException | None) -> None:
         """Tell the run that the block was left, at which line, and with which error."""
-        if self._has_unanswered_step():
+        if not self.takes_steps:
             # Either the run has ended, or the test has caught the exception that interrupted a
             # step. Nothing more can be sent, so in the second case hanging up stops the run.
             if not isinstance(error, RunEndedError):

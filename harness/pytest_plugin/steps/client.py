@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from splitbrain.core.errors import UsageError
-from splitbrain.core.script import AwaitReply, Send
+from splitbrain.core.script import AwaitReply, Remark, Send
 from splitbrain.core.value import require_value
 from splitbrain.generators.processes import Completion
 from splitbrain.pytest_plugin.guards import defer_guards, defer_mistake
-from splitbrain.pytest_plugin.steps.connection import Connection, find_calling_line
+from splitbrain.pytest_plugin.steps.connection import UNJUDGED, Connection, find_calling_line
 from splitbrain.pytest_plugin.steps.handle import Handle
 from splitbrain.pytest_plugin.steps.outcomes import Ending, LiveCompletion
 from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
@@ -116,7 +116,8 @@ class BackgroundClient(_Operations[PendingOperation]):
         # `take` hands a step to the run, and waits until the run has carried it out.
         self._connection.take(step)
         if self._connection.has_finished:
-            self._connection.unjudged_lines[step.id] = find_calling_line()
+            remark = Remark(f"{UNJUDGED}, or only read, and assert on the .result")
+            self._connection.pending_remarks[step.id] = remark, find_calling_line()
         staying_node = self.node if self._stays else None
         return PendingOperation(self._connection, step.id, f"{f} at {self.node}", staying_node)
 

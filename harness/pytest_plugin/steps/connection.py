@@ -102,19 +102,18 @@ class Connection:
         """False outside of the block, and once a step was interrupted or the run has ended."""
         self.ended_with: str | None = None
         """The test that has ended this shared cluster, before its fixtures were torn down."""
+        self.call_count = 0
+        """How many steps have been sent."""
         self.ids = itertools.count(1)
         """Numbers for the steps that later ones refer to."""
-        self.unawaited_lines: dict[int, SourceLine] = {}
-        """By an id, the lines of the async steps that were created, but not awaited so far."""
-        self.unentered_lines: dict[int, SourceLine] = {}
-        """Likewise for the steps that need a `with` statement."""
+        self.pending_remarks: dict[int, tuple[Remark, SourceLine]] = {}
+        """By an id, what to say of a line unless the test completes it: by awaiting its step, by a
+        `with` statement, or by using what an operation after `finish` has read."""
         self.missing_waits: dict[int, Callable[[], None] | None] = {}
         """By the id of a watch or operation that the test took for true, a function that complains
         of that. It is None once the test has waited."""
         self.has_finished = False
         """Whether the judged part of the run is over."""
-        self.unjudged_lines: dict[int, SourceLine] = {}
-        """By an id, the lines of later operations, unless the test has used what they have read."""
         self.fault_ids: list[str] = []
         """Those of the faults so far."""
         self.armed_faults: set[str] = set()
@@ -130,7 +129,6 @@ class Connection:
         self._channel: Channel | None = None
         self._reader: threading.Thread | None = None
         self._lock = threading.Lock()
-        self._call_count = 0
         self._answers: dict[int, Future[Answer]] = {}
         """By the id of their call, the answers that have not come yet."""
         self._last_step = threading.local()
@@ -190,11 +188,6 @@ class Connection:
         self._simulated_run = description.run_path if description.network is None else None
         return description
 
-    @property
-    def call_count(self) -> int:
-        """How many steps have been sent."""
-        return self._call_count
-
     def _receive(self) -> bytes:
         assert self._channel is not None
         try:
@@ -220,7 +213,7 @@ class Connection:
         unrepeatable: why a replay cannot repeat the step, if that is so.
         Raises: WaitTimeoutError, StepError or UsageError if it was not done.
         """
-        if self._call_count >= STEP_LIMIT:
+        if self.call_count >= STEP_LIMIT:
             message = f"a test can take at most {STEP_LIMIT:,} steps"
             raise UsageError(message, advice="let a workload send the operations")
 
@@ -288,21 +281,13 @@ class Connection:
         line: the current one, for problems that have none of their own.
         """
         self._report_drivers(line)
-        for unawaited in dict.fromkeys(self.unawaited_lines.copy().values()):
-            text = "this step was never taken; write `await` before it"
-            self._ask(Remark(text, spoils_test=True), unawaited)
-        for unentered in dict.fromkeys(self.unentered_lines.copy().values()):
-            text = "this step was never taken; use it in a `with` statement"
-            self._ask(Remark(text, spoils_test=True), unentered)
-        for unjudged in dict.fromkeys(self.unjudged_lines.copy().values()):
-            self._ask(Remark(f"{UNJUDGED}, or only read, and assert on the .result"), unjudged)
+        for remark, its_line in dict.fromkeys(self.pending_remarks.copy().values()):
+            self._ask(remark, its_line)
+        self.pending_remarks.clear()
         for key, complain in self.missing_waits.copy().items():
             if complain is not None:
                 self.missing_waits[key] = None
                 complain()
-        self.unawaited_lines.clear()
-        self.unentered_lines.clear()
-        self.unjudged_lines.clear()
 
     def close(self) -> None:
         """Hang up. A run that has not ended heals its faults and stops, as after Ctrl-C."""
@@ -339,11 +324,11 @@ class Connection:
             if isinstance(step, End) and not step.has_epilogue:
                 self.is_usable = False
 
-            self._call_count += 1
+            self.call_count += 1
             call = Call(
                 step,
                 line,
-                id=self._call_count,
+                id=self.call_count,
                 threads=self._threads.count(),
                 unrepeatable=unrepeatable,
                 handling=None if (error := sys.exception()) is None else brief_error_text(error),

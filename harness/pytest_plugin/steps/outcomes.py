@@ -77,7 +77,7 @@ class LiveCompletion(Handle, Completion):
     @property
     def result(self) -> Any:  # noqa: ANN401 - any JSON value
         if self._ending.only_reads:  # the test judges this read itself
-            self._ending.connection.unjudged_lines.pop(self._ending.id, None)
+            self._ending.connection.pending_remarks.pop(self._ending.id, None)
         return self._ending.completion.result if self._use_answer(".result") else None
 
     @property

@@ -5,7 +5,7 @@ from typing import Self
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.generator import Invocation
-from splitbrain.core.script import BeginOperation, EndOperation
+from splitbrain.core.script import BeginOperation, EndOperation, Remark
 from splitbrain.core.value import Value, require_value
 from splitbrain.pytest_plugin.steps.connection import (
     BY_DRIVER,
@@ -46,10 +46,11 @@ class RecordedOperation(Handle):
         self._node = node
         self._id = next(connection.ids)
         self._line = find_calling_line()
-        connection.unentered_lines[self._id] = self._line
+        remark = Remark("this step was never taken; use it in a `with` statement", spoils_test=True)
+        connection.pending_remarks[self._id] = remark, self._line
 
     def __enter__(self) -> Self:
-        if self._connection.unentered_lines.pop(self._id, None) is None:
+        if self._connection.pending_remarks.pop(self._id, None) is None:
             raise UsageError("this operation is over", advice="call record() for each operation")
         if self._connection.has_finished:
             self._connection.warn(UNJUDGED)
