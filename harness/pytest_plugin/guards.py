@@ -191,15 +191,11 @@ class GuardHooks:
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
-        """Raise the guards that the test has deferred."""
+        """Raise the guards that the test, or in the teardown its fixtures, have deferred."""
         with self.ending_with_guards(item), _ending_with_checks():
             yield
 
-    @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
-        """Raise the guards that the test's fixtures have deferred."""
-        with self.ending_with_guards(item), _ending_with_checks():
-            yield
+    pytest_runtest_teardown = pytest_runtest_call
 
     @contextmanager
     def ending_with_guards(self, item: pytest.Item) -> Iterator[None]:

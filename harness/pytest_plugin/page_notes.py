@@ -45,25 +45,16 @@ _NOTES = pytest.StashKey[_Notes]()
 class OutputPlugin:
     """The pytest plug-in that listens to the output of the tests that use splitbrain."""
 
-    def _listen(self, item: pytest.Item) -> Generator[None]:
+    # The innermost wrapper, so that pytest has begun to capture by then.
+    @pytest.hookimpl(wrapper=True, trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         __tracebackhide__ = True
         if SEED_FIXTURE not in getattr(item, "fixturenames", ()):
             return (yield)
         with item.stash.setdefault(_NOTES, _Notes()).listener.listening():
             return (yield)
 
-    # These are the innermost wrappers, so that pytest has begun to capture by then.
-    @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
-        return (yield from self._listen(item))
-
-    @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
-        return (yield from self._listen(item))
-
-    @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_teardown(self, item: pytest.Item) -> Generator[None]:
-        return (yield from self._listen(item))
+    pytest_runtest_setup = pytest_runtest_teardown = pytest_runtest_call
 
 
 def note_report(
