@@ -50,8 +50,8 @@ class Elections(RaftState):
             return
 
         self.role = Role.PRE_CANDIDATE
-        self._reset_votes()
-        if self._policy.votes_suffice(len(self._votes), self._majority):
+        self._votes.clear()
+        if self._count_vote(self.options.node):
             self._campaign()
             return
 
@@ -71,9 +71,9 @@ class Elections(RaftState):
         self.role = Role.CANDIDATE
         self.term += 1
         self._cast_vote(self.options.node)
-        self._reset_votes()
+        self._votes.clear()
         self._draw_timeout()
-        if self._policy.votes_suffice(len(self._votes), self._majority):
+        if self._count_vote(self.options.node):
             self._become_leader()
             return
 
@@ -88,11 +88,11 @@ class Elections(RaftState):
                 ),
             )
 
-    def _reset_votes(self) -> None:
-        """Start counting with this node's vote, which counts only if the node is a member."""
-        self._votes = set()
-        if self.options.node in self.membership.members:
-            self._votes.add(self.options.node)
+    def _count_vote(self, voter: str) -> bool:
+        """Count a vote or a pre-vote, but only that of a member; return whether they suffice."""
+        if voter in self.membership.members:
+            self._votes.add(voter)
+        return self._policy.votes_suffice(len(self._votes), self._majority)
 
     def _may_lead(self) -> bool:
         """Return whether this node may lead: as a member, or until its removal is committed.
@@ -163,15 +163,9 @@ class Elections(RaftState):
 
     def _on_pre_vote_reply(self, sender: str, message: PreVoteReply) -> None:
         self._adopt_term_if_newer(message.term)
-        if (
-            self.role is Role.PRE_CANDIDATE
-            and message.granted
-            and message.proposed == self.term + 1
-            and sender in self.membership.members
-        ):
-            self._votes.add(sender)
-            if self._policy.votes_suffice(len(self._votes), self._majority):
-                self._campaign()
+        is_current = self.role is Role.PRE_CANDIDATE and message.proposed == self.term + 1
+        if is_current and message.granted and self._count_vote(sender):
+            self._campaign()
 
     def _on_vote(self, sender: str, message: Vote) -> None:
         if self._ignores_candidate(message):
@@ -202,15 +196,9 @@ class Elections(RaftState):
 
     def _on_vote_reply(self, sender: str, message: VoteReply) -> None:
         self._adopt_term_if_newer(message.term)
-        if (
-            self.role is Role.CANDIDATE
-            and message.term == self.term
-            and message.granted
-            and sender in self.membership.members
-        ):
-            self._votes.add(sender)
-            if self._policy.votes_suffice(len(self._votes), self._majority):
-                self._become_leader()
+        is_current = self.role is Role.CANDIDATE and message.term == self.term
+        if is_current and message.granted and self._count_vote(sender):
+            self._become_leader()
 
     def _may_vote(self, term: int, candidate: str) -> bool:
         """Return whether this node is free to vote for a candidate in a term (paper 5.2)."""

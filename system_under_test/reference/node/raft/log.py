@@ -61,10 +61,7 @@ class Log:
     """
 
     def __init__(self, entries: Iterable[Entry] = (), base: Base = Base()) -> None:
-        self.base_index = self.last_index = base.index
-        self._terms = [base.term]
-        self._texts = [NO_OP]
-        self._hashes = [base.hash]
+        self.restart(base)
         for entry in entries:
             self.append(entry)
 
