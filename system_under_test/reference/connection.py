@@ -4,13 +4,15 @@ import contextlib
 import socket
 import time
 from collections import deque
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import cast
 
 from splitbrain.core.value import Value
 from splitbrain.system_under_test.reference.node.wire import FrameDecoder, encode_frame
 from splitbrain.util.linux import TCP_KEEP_IDLE
+
+Body = Mapping[str, Value]
 
 # Probe after 1 s of silence and then once a second, and give up after 3 unanswered probes.
 _KEEPALIVE = ((TCP_KEEP_IDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 3))
@@ -24,7 +26,7 @@ class Connection:
     number: int = 0
     """The id of the latest request. Answers carry the id of their request."""
     decoder: FrameDecoder = field(default_factory=FrameDecoder)
-    frames: deque[Mapping[str, Value]] = field(default_factory=deque)
+    frames: deque[Body] = field(default_factory=deque)
     """Frames that were received, but not read yet."""
 
     @classmethod
@@ -42,7 +44,7 @@ class Connection:
             raise
         return connection
 
-    def ask(self, request: Mapping[str, Value], deadline_s: float) -> Mapping[str, Value]:
+    def ask(self, request: Body, deadline_s: float) -> Body:
         """Send a request and wait for its answer.
 
         Raises: OSError (also on a timeout), ValueError for an invalid answer.
@@ -50,16 +52,14 @@ class Connection:
         self.send(request, deadline_s)
         return self._receive_answer(self.number, deadline_s)
 
-    def send(self, request: Mapping[str, Value], deadline_s: float) -> None:
+    def send(self, request: Body, deadline_s: float) -> None:
         """Send a request without waiting for an answer. Raises: OSError, also on a timeout."""
         self.number += 1
         self.socket.settimeout(_require_time_left(deadline_s))
         self.socket.sendall(encode_frame({"id": self.number, **request}))
 
-    def listen(
-        self, request: Mapping[str, Value], deadline_s: float
-    ) -> Generator[Mapping[str, Value], None, Mapping[str, Value]]:
-        """Send a request that stays open; yield what is pushed, and return the final answer.
+    def listen(self, request: Body, deadline_s: float, on_push: Callable[[Body], None]) -> Body:
+        """Send a request that stays open; pass on what is pushed, and return the final answer.
 
         deadline_s: for sending it; answers have no time limit. TCP keepalive detects a host that is
             gone within seconds, but if the host is up and its daemon hangs, this waits forever.
@@ -76,7 +76,7 @@ class Connection:
             pushed = body.get("push")
             if not isinstance(pushed, dict):
                 return body
-            yield pushed
+            on_push(pushed)
 
     def shut_down(self) -> None:
         """Shut the socket down, which wakes a thread that reads from it."""
@@ -87,7 +87,7 @@ class Connection:
         with contextlib.suppress(OSError):
             self.socket.close()
 
-    def _receive_answer(self, request_id: int, deadline_s: float | None) -> Mapping[str, Value]:
+    def _receive_answer(self, request_id: int, deadline_s: float | None) -> Body:
         """Return the next frame that belongs to a request, skipping others."""
         while True:
             while not self.frames:
@@ -97,7 +97,7 @@ class Connection:
                 data = self.socket.recv(65536)
                 if not data:
                     raise ConnectionError("the connection was closed")
-                self.frames.extend(cast("Iterator[Mapping[str, Value]]", self.decoder.feed(data)))
+                self.frames.extend(cast("Iterator[Body]", self.decoder.feed(data)))
             answer = self.frames.popleft()
             if answer.get("id") == request_id:
                 return answer

@@ -10,6 +10,7 @@ that the core makes of it to the sink, which records them in the history.
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from splitbrain.core.client import (
     Answer,
@@ -126,15 +127,8 @@ class Listener:
                     return NoReply("hung up")
                 self._connection = connection
 
-            pushes = connection.listen(request.request, time.monotonic() + SEND_S)
-            while True:
-                try:
-                    body = next(pushes)
-                except StopIteration as ended:
-                    # The generator yields the pushes, and its return value is the node's final
-                    # answer.
-                    return Answer(ended.value)
-                self._handle_push(connection, request, body)
+            on_push = partial(self._handle_push, connection, request)
+            return Answer(connection.listen(request.request, time.monotonic() + SEND_S, on_push))
         except (OSError, ValueError) as error:
             return NoReply(f"{node}: {describe_error(error)}")
         finally:
