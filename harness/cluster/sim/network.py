@@ -19,6 +19,7 @@ from typing import cast
 from msgspec.structs import asdict
 
 from splitbrain.cluster.agent.network.packet_faults import pareto_spread
+from splitbrain.cluster.layers import Layers
 from splitbrain.cluster.sim.record import Recorder
 from splitbrain.cluster.sim.swarm import MS, Swarm
 from splitbrain.cluster.sim.virtual_time import VirtualTime
@@ -55,8 +56,8 @@ class _Link:
     last_arrival_ns: int = 0
     free_ns: int = 0
     """When a rate-limited link is free again."""
-    cut: int = 0
-    """Number of layers that cut it."""
+    cut: bool = False
+    """Whether any layer cuts it."""
     faults: tuple[PacketFault, ...] = ()
     """The packet faults of all layers."""
     affected_count: int = 0
@@ -81,8 +82,8 @@ class SimNetwork(Network):
     _silent_nodes: dict[str, Sequence[str]] = field(default_factory=dict)
     """By layer, the nodes that neither close nor refuse the connections of clients."""
     _links: dict[tuple[str, str], _Link] = field(default_factory=dict)
-    _cuts: dict[str, Grudge] = field(default_factory=dict)
-    _packet_faults: dict[str, dict[tuple[str, str], PacketFault]] = field(default_factory=dict)
+    _cuts: Layers[tuple[str, str], None] = field(default_factory=Layers)
+    _packet_faults: Layers[tuple[str, str], PacketFault] = field(default_factory=Layers)
     _counts_before: dict[str, dict[tuple[str, str], int]] = field(default_factory=dict)
     """By active layer, the `affected_count` that each of its links had when it began."""
     _met: dict[str, int] = field(default_factory=dict)
@@ -221,8 +222,10 @@ class SimNetwork(Network):
     # -- faults
 
     def cut(self, layer: str, grudge: Grudge) -> Value:
-        self._cuts[layer] = grudge
-        self._begin_count(layer, [(peer, victim) for victim in grudge for peer in grudge[victim]])
+        links = [(peer, victim) for victim in grudge for peer in grudge[victim]]
+        self._cuts.remove_all(layer)
+        self._cuts.set(layer, dict.fromkeys(links))
+        self._begin_count(layer, links)
         self._update_links()
         return {victim: list[Value](sorted(peers)) for victim, peers in sorted(grudge.items())}
 
@@ -244,14 +247,13 @@ class SimNetwork(Network):
         return None
 
     def shape(self, layer: str, faults: PacketFaults) -> Value:
-        fault_by_link = self._packet_faults.setdefault(layer, {})
         proof: dict[str, Value] = {}
         for sender, receivers in sorted(faults.items()):
-            fault_by_link |= {(sender, receiver): fault for receiver, fault in receivers.items()}
+            self._packet_faults.set(layer, {(sender, to): fault for to, fault in receivers.items()})
             proof[sender] = {
                 receiver: asdict(receivers[receiver]) for receiver in sorted(receivers)
             }
-        self._begin_count(layer, fault_by_link)
+        self._begin_count(layer, self._packet_faults.targets(layer))
         self._update_links()
         return proof
 
@@ -270,21 +272,15 @@ class SimNetwork(Network):
     def heal(self, layer: str) -> None:
         for ends, before in self._counts_before.pop(layer, {}).items():
             self._met[layer] = self._met.get(layer, 0) + self._links[ends].affected_count - before
-        self._cuts.pop(layer, None)
+        self._cuts.remove_all(layer)
         self._silent_nodes.pop(layer, None)
-        self._packet_faults.pop(layer, None)
+        self._packet_faults.remove_all(layer)
         self._update_links()
 
     def _update_links(self) -> None:
-        for (sender, receiver), link in self._links.items():
-            link.cut = sum(
-                sender in grudge.get(receiver, frozenset()) for grudge in self._cuts.values()
-            )
-            link.faults = tuple(
-                fault_by_link[sender, receiver]
-                for fault_by_link in self._packet_faults.values()
-                if (sender, receiver) in fault_by_link
-            )
+        for ends, link in self._links.items():
+            link.cut = bool(self._cuts.on(ends))
+            link.faults = tuple(self._packet_faults.on(ends).values())
 
 
 def _happens(probability: float, rng: Keyed, *, number: int) -> bool:

@@ -115,7 +115,7 @@ class SimNode:
         try:
             booted = self.boot(bytes(self.disk.data), self.clock.moment(), self.boots)
         except NodeDied as error:
-            self._log_death(error)
+            self._die(error)
             return
         self.disk.data[:] = booted.disk
         for note in booted.notes:
@@ -191,13 +191,10 @@ class SimNode:
         self.log.append(f"{self.time.now_ns / 1e9:.6f} {text}")
 
     def _die(self, error: NodeDied) -> None:
-        self._log_death(error)
-        self._end()
-
-    def _log_death(self, error: NodeDied) -> None:
         self._note("the node ends by itself:")
         # A traceback gets lines of its own, as on a host.
         self.log.append(str(error) or "no reason given")
+        self._end()
 
     def query(self, question: str) -> Mapping[str, Value] | None:
         """Answer an operator's query; None when the node is not running, or has no answer."""
