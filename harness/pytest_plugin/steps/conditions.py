@@ -53,9 +53,9 @@ def await_condition[T](
     ignored = list_error_classes(ignoring, "ignoring")
     deadline_s = connection.take(TryCondition(timeout_s)).now_s + timeout_s
     while True:
-        # Each step stores its outcome in `last_text`. Clear it, so that the error below quotes only
+        # Each step stores its outcome in `last_step`. Clear it, so that the error below quotes only
         # a step that the condition itself took.
-        connection.last_text = ""
+        connection.last_step.text = ""
         last_error = None
         try:
             value, is_true, answers = _try(connection, condition)
@@ -85,8 +85,8 @@ def await_condition[T](
         connection.take(Sleep(RETRY_S))
 
     message = f"the condition still {seen} after {timeout_s * pace:g} s"
-    if connection.last_text:
-        message += f"; its last step: {connection.last_text}"
+    if connection.last_step.text:
+        message += f"; its last step: {connection.last_step.text}"
     raise WaitTimeoutError(message) from last_error
 
 

@@ -98,6 +98,8 @@ class Connection:
         self.folder = folder
         self.now_s = 0.0
         """The run's time at the end of the last step."""
+        self.last_step = threading.local()
+        """Its `text` is the outcome of this thread's last step, in words."""
         self.is_usable = False
         """False outside of the block, and once a step was interrupted or the run has ended."""
         self.ended_with: str | None = None
@@ -131,7 +133,6 @@ class Connection:
         self._lock = threading.Lock()
         self._answers: dict[int, Future[Answer]] = {}
         """By the id of their call, the answers that have not come yet."""
-        self._last_step = threading.local()
         self._raised_guards: set[str] = set()
         self._reported_remarks: set[Remark] = set()
         self._threads = ThreadCount()
@@ -145,15 +146,6 @@ class Connection:
             raise UsageError(message, advice="set TMPDIR to a short path, such as /tmp") from None
         self._listener.listen()
         self._listener.settimeout(POLL_S)
-
-    @property
-    def last_text(self) -> str:
-        """The outcome of this thread's last step, in words."""
-        return getattr(self._last_step, "text", "")
-
-    @last_text.setter
-    def last_text(self, text: str) -> None:
-        self._last_step.text = text
 
     def wait_for_cluster(
         self, has_run_ended: Callable[[], bool], configure: Configure | None = None
@@ -314,7 +306,7 @@ class Connection:
         self.now_s = max(self.now_s, answer.now_s)
         if self._simulated_run is not None:
             SIMULATED_TIMES_S[self._simulated_run] = self.now_s
-        self.last_text = answer.text
+        self.last_step.text = answer.text
         defer_guards(text for text in answer.guards if text not in self._raised_guards)
         return answer
 

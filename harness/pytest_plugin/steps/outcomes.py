@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from contextvars import ContextVar
+from copy import copy
 from dataclasses import dataclass
 from subprocess import CompletedProcess
 from typing import Any
@@ -52,16 +53,9 @@ class LiveCompletion(Handle, Completion):
     def __repr__(self) -> str:
         return repr(self._ending.completion)
 
-    def __reduce__(self) -> tuple[type[Completion], tuple[object, ...]]:
+    def __reduce__(self) -> tuple[object, ...]:
         """Let a copy be a plain `Completion`, which needs no run."""
-        plain = self._ending.completion
-        return Completion, (
-            plain.outcome,
-            plain.result,
-            plain.applied,
-            plain.error,
-            plain.served_by,
-        )
+        return copy, (self._ending.completion,)
 
     @property
     def outcome(self) -> Outcome:
