@@ -159,5 +159,5 @@ def test_there_is_a_pair_for_each_fault_of_the_simulator() -> None:
     assert names >= {f"raft/register/{kind}" for kind in kinds}
     assert not any("corruption" in name or "stress" in name for name in names)
     assert len(task_lists.directed(catalog.bugs(), 1)) <= len(catalog.bugs())
-    assert all(task.once for task in task_lists.embedded(catalog.bugs()))
+    assert {task.kind for task in task_lists.embedded(catalog.bugs())} == {"embedded"}
     assert command.HEADINGS

@@ -39,7 +39,7 @@ def directed(seeds: int = 3, *outcomes: Outcome) -> Task:
 
 
 def embedded(*outcomes: Outcome) -> Task:
-    return task(Kind.EMBEDDED, 3, outcomes, once=True)
+    return task(Kind.EMBEDDED, 3, outcomes)
 
 
 def drawn(seeds: int = 3, *outcomes: Outcome) -> Task:
@@ -335,7 +335,7 @@ def test_runs_on_hosts_end_with_the_first_success_and_at_ctrl_c(tmp_path, monkey
     monkeypatch.setattr(Task, "run", run)
     plan = Plan(system="raft", workload="register")
     tasks = [
-        Task(kind=Kind.EMBEDDED, name=name, plan=plan, seeds=4, once=True)
+        Task(kind=Kind.EMBEDDED, name=name, plan=plan, seeds=4)
         for name in ("first", "stopped", "never")
     ]
     with pytest.raises(KeyboardInterrupt):

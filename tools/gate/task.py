@@ -38,8 +38,6 @@ class Task:
     seeds: int
     wanted: tuple[str, str] | None = None
     """The checker and the anomaly that must be reported; None if every run must be valid."""
-    once: bool = False
-    """One run with the required outcome is enough."""
     limit_s: float | None = None
     """For hunts, the limit of processor time; None for other tasks."""
     recorded: dict[int, Outcome] = field(default_factory=dict)
@@ -81,7 +79,7 @@ class Task:
 
     @property
     def is_over(self) -> bool:
-        if self.once:
+        if self.kind is Kind.EMBEDDED:  # one run with the required outcome is enough
             return any(map(self.succeeded, self.outcomes.values()))
         return len(self.failures) >= ENOUGH
 
@@ -94,7 +92,7 @@ class Task:
     def failures(self) -> Sequence[str]:
         """The failed runs, each with the command that repeats it."""
         outcomes = self.outcomes
-        if self.once and (self.is_over or len(outcomes) < self.seeds):
+        if self.kind is Kind.EMBEDDED and (self.is_over or len(outcomes) < self.seeds):
             return ()
         found = (self.failure(seed, outcome) for seed, outcome in outcomes.items())
         return [line for line in found if line is not None]

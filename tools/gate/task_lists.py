@@ -13,6 +13,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import partial
 
 from splitbrain import catalog
 from splitbrain.core.bug import PlantedBug
@@ -52,11 +53,8 @@ def directed(bugs: Sequence[PlantedBug], seeds: int) -> Sequence[Task]:
 
 def embedded(bugs: Sequence[PlantedBug]) -> Sequence[Task]:
     """Return tasks that run each bug's schedule on embedded hosts until it is found."""
-    plans = [catalog.plan_of_bug(bug, seed=0, cluster="embedded") for bug in bugs]
-    return [
-        replace(_task_for(bug, Kind.EMBEDDED, plan, EMBEDDED_TRIES), once=True)
-        for bug, plan in zip(bugs, plans, strict=True)
-    ]
+    plan_of = partial(catalog.plan_of_bug, seed=0, cluster="embedded")
+    return [_task_for(bug, Kind.EMBEDDED, plan_of(bug), EMBEDDED_TRIES) for bug in bugs]
 
 
 def drawn(bugs: Sequence[PlantedBug], hunts: int, limit_s: float) -> Sequence[Task]:
