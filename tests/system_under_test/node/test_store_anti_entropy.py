@@ -5,7 +5,6 @@ from store_cluster import StoreCluster
 
 from splitbrain.system_under_test.reference.node.store import anti_entropy
 from splitbrain.system_under_test.reference.node.store.anti_entropy import AntiEntropy
-from splitbrain.system_under_test.reference.node.store.cell import digest
 from splitbrain.system_under_test.reference.node.store.hash_tree import leaf_of
 from splitbrain.system_under_test.reference.node.store.replica import Replica
 
@@ -77,7 +76,7 @@ def test_a_replica_hashes_a_cell_and_lets_its_tombstone_leave(monkeypatch):
     cluster.run_for(1.0)
     assert cluster.call("n1", "write", "x", 1)["ok"]
     replica, level, key, _ = stores[0]
-    assert replica.digests == {(level, key): digest(key, replica.cell(level, key))}
+    assert replica.cells.keys() == {(level, key)}
     assert replica.tree.size(leaf_of((level, key))) == 1
     assert not replica.is_leaving((level, key))
     assert cluster.call("n1", "delete", "x")["ok"]

@@ -87,8 +87,6 @@ class StoreCore:
         self.anti_entropy = AntiEntropy(outbox, self.replica, self.peers)
         self.causal = Causal(outbox, policy, self.peers, stored)
         self.sequencer = Sequencer(outbox, stored.order)
-        self._first_number = stored.number
-        """Where the node's counter of unique numbers stood at boot, for the trace."""
         self._sent_forwards: dict[int, ForwardedRequest] = {}
         """The requests that this node has forwarded and that await an answer, by message id."""
         self._received_forwards: dict[tuple[str, int], int] = {}
@@ -117,7 +115,7 @@ class StoreCore:
 
     def start(self) -> list[Effect]:
         """Trace the content of the disk, and set the first timer."""
-        self._outbox.trace("boot", bugs=list(self.options.bugs), number=self._first_number)
+        self._outbox.trace("boot", bugs=list(self.options.bugs), number=self._outbox.number)
         self.replica.trace_all()
         self.sequencer.start()
         self._arm_timer()

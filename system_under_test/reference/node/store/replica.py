@@ -85,11 +85,6 @@ class Replica:
         """Return the cell of a key, an empty one if there is none."""
         return self.cells.get((level, key), EMPTY)
 
-    @property
-    def digests(self) -> dict[CellKey, int]:
-        """The digest of each cell, computed with each access; `tree` has their combined hashes."""
-        return {(level, key): digest(key, cell) for (level, key), cell in self.cells.items()}
-
     def store(self, level: Level, key: str, cell: Cell) -> Cell:
         """Merge a cell into this node's own, durably, and return the result."""
         cell_key = level, key
