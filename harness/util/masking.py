@@ -6,7 +6,8 @@ ruin reports, or hide from a checker the very line that it looks for.
 
 The method: the shapes of `passwords.py` are always masked. In addition, this process *learns* the
 secrets of its environment, of plans, of daemons and of steps. Those that are *distinct*, which
-means that they can hardly occur with another meaning, are masked wherever they stand.
+means that they can hardly occur with another meaning, are masked wherever they stand. So is
+what an ellipsis leaves of one: pytest and the nodes shorten texts before they get here.
 
 Few places need to call this module: the writers of the store, the collector of logs, `safe` for all
 that reports show, and the reports of pytest. The data under test is never masked in the store.
@@ -50,6 +51,7 @@ _LEAST_LENGTH_OF_LINE = 16
 _WORDS = re.compile(r"[A-Za-z][a-z]*(?:[-_. ][a-z]+)*|[A-Z_]+")
 _LONGEST_LINE_BYTES = 1 << 20
 _LONGEST_CACHED = 2000
+_ELLIPSIS = re.compile(r"(?:\.\.\.|…) ?")
 
 
 class _Known:
@@ -82,7 +84,7 @@ class _Known:
         self._variables = variables
 
     def has_clue(self, text: str) -> bool:
-        return has_clue(text) or any(map(text.__contains__, self.spellings))
+        return has_clue(text) or any(find_spellings(text, self.spellings))
 
     def is_distinct(self, secret: str) -> bool:
         has_letter = any(map(str.isalpha, secret))
@@ -256,17 +258,30 @@ def replace_secrets(
 
 
 def find_spellings(text: str, spellings: Sequence[str] | None = None) -> Iterator[Span]:
-    """Yield where a text has distinct secrets, or else these spellings."""
+    """Yield where a text has distinct secrets, or else these spellings; whole or cut."""
     for spelling in get_spellings() if spellings is None else spellings:
         at = text.find(spelling)
         while at >= 0:
             yield at, at + len(spelling)
             at = text.find(spelling, at + len(spelling))
+        if spelling[:_LEAST_LENGTH] in text or spelling[-_LEAST_LENGTH:] in text:
+            yield from _find_cut_ends(text, spelling)
 
 
 def mask_spans(text: str, spans: Sequence[Span]) -> str:
     """Return a text with `MASK` in place of some parts."""
     return _replace_spans(text, spans, lambda _: MASK)
+
+
+def _find_cut_ends(text: str, spelling: str) -> Iterator[Span]:
+    """Yield where a spelling's beginning precedes an ellipsis, and where its end follows one."""
+    lengths = range(len(spelling) - 1, _LEAST_LENGTH - 1, -1)
+    for ellipsis in _ELLIPSIS.finditer(text):
+        begin, end = ellipsis.span()
+        if head := next((it for it in lengths if text.endswith(spelling[:it], 0, begin)), 0):
+            yield begin - head, begin
+        if tail := next((it for it in lengths if text.startswith(spelling[-it:], end)), 0):
+            yield end, end + tail
 
 
 def _mask_text(text: str) -> str:

@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from splitbrain.cluster.agent.fatal_lines import fatal_lines
 from splitbrain.cluster.message_points import find_points
 from splitbrain.cluster.message_secrets import is_named_by_secret
 from splitbrain.core.tcp_messages import Message, Recording
@@ -103,6 +104,28 @@ def test_a_learned_secret_is_masked_anywhere_and_in_any_spelling():
     assert mask_text(text) == "*** *** *** ***, ***"
     pieces = [b"\xff one sword", b"fish\ntwo\nsword", b"fish"]
     assert b"".join(mask_pieces(pieces)) == b"\xff one ***\ntwo\n***"
+
+
+@pytest.mark.parametrize(
+    ("text", "masked"),
+    [
+        ("assert 'Quince9Lid-...ch7Kettle' == 1", "assert '***...***' == 1"),
+        ("Quince9… and Quince9Li…", "***… and ***…"),
+        ("Quince9Lid is the host... not Birch7Kettle", None),
+        ("bad header ... Birch7Kettle", "bad header ... ***"),
+        ("Quin...ttle", None),
+    ],
+)
+def test_what_a_cut_leaves_of_a_secret_is_masked(text, masked):
+    learn_secrets({"password": "Quince9Lid-Birch7Kettle"})
+    assert mask_text(text) == (masked or text)
+    assert mask_value([text]) == [masked or text]
+
+
+def test_a_secret_at_the_cut_of_a_daemons_last_line_is_masked():
+    learn_secrets({"API_TOKEN": "Quince9Lid" * 40})
+    summary = fatal_lines(b"cannot log in with " + b"Quince9Lid" * 40)
+    assert mask_text(summary) == "cannot log in with ***..."
 
 
 @pytest.mark.parametrize("password", ["1", "n1", "123456", "postgres", "invalid", "shop-db1"])

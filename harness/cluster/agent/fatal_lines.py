@@ -50,7 +50,12 @@ def fatal_lines(output: bytes, last: int = _LAST_LINES) -> str:
         if frame := _find_innermost_frame(cause, all_lines):
             shown.insert(shown.index(cause) + 1, frame)
 
-    return " | ".join(line.strip()[:_LINE_LIMIT] for line in shown) or "no output"
+    return " | ".join(_shorten(line.strip()) for line in shown) or "no output"
+
+
+def _shorten(line: str) -> str:
+    """Mark a cut with an ellipsis, by which the controller finds a secret that it runs through."""
+    return line if len(line) <= _LINE_LIMIT else line[: _LINE_LIMIT - 3] + "..."
 
 
 def _find_last_match(pattern: re.Pattern[str], lines: list[str]) -> str | None:
