@@ -19,7 +19,7 @@ _LINK = r"""[\\"' \t=:,]"""
 CLUES = tuple(
     re.compile(pattern.encode())
     for pattern in (
-        *(f"{name}{_LINK}" for name in ("pwd", "secret", "token", "credentials?")),
+        *(f"{name}{_LINK}" for name in ("pwd?", "secret", "token", "credentials?", "cookie")),
         rf"pass(?:word|wd|phrase)?{_LINK}",
         rf"auth(?:orization)?{_LINK}",
         rf"""key(?:(?<![\s"'/]key){_LINK}|-----)""",
@@ -30,10 +30,10 @@ CLUES = tuple(
 is much quicker to search for than one pattern for all."""
 
 _STRONG_NAME = re.compile(
-    r"(?:(?i:pass(?:word|wd|phrase)|[_.-]pwd|secret|(?:require|store|key|ssh|pg)pass|masterauth"
+    r"(?:(?i:pass(?:word|wd|phrase)|[_.-]pwd?|secret|(?:require|store|key|ssh|pg)pass|masterauth"
     r"|(?:auth|root|user|admin|db|default|sentinel)[_.-]pass|rediscli_auth|^pwd(?-i:(?<!PWD))"
     r"|(?:api|access|secret|private|encryption|signing|license)[_.-]?key"
-    r"|(?:api|auth|access|refresh|bearer|session|--)[_.-]?token|^--pass)"
+    r"|(?:api|auth|access|refresh|bearer|session|--)[_.-]?token|^--pass|erlang_cookie)"
     r"|_PASS|_TOKEN)$"
 )
 _WEAK_NAME = re.compile(r"(?:(?i:(?<![a-z])pass|token|credentials?)|[A-Z\d]_KEY|_AUTH)$")
@@ -60,7 +60,7 @@ _LENGTH = r"(?:\$\d+(?:\s|\\[rn])+)?"
 _NEXT_WORD = rf"""(?:[,"']| (?! )|\\[rn"']|(?<=[ ,])b(?=["']))+{_LENGTH}([^\s"',\\*][^\s"',\\]*)"""
 
 _NAME_END = re.compile(
-    r"(?i)(?:pass(?:word|wd|phrase)?|pwd|secret|token|credentials?|key|auth)"
+    r"(?i)(?:pass(?:word|wd|phrase)?|pwd?|secret|token|credentials?|key|auth|cookie)"
     rf"""(?=(\\?["'])?([ \t]*[=:,][ \t]*|[ \t]+){_VALUE})"""
 )
 _NAME = re.compile(r"[\w.-]*$")
