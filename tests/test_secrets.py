@@ -73,6 +73,13 @@ class Talkative(MemorySystem):
         CONTROL.at["invoke"] = complain
 """
 
+WARNING = """
+import os, warnings
+
+def test_warns(splitbrain):
+    warnings.warn("no TLS for " + os.environ["DB_PASSWORD"])
+"""
+
 
 def find_planted(folder, *texts):
     """Return the planted secrets in texts and files, also in what these have encoded or packed."""
@@ -142,6 +149,20 @@ def test_a_password_of_an_option_is_in_no_report_and_replays(tmp_path, monkeypat
     outputs = [done.stdout + done.stderr for done in (first, again, foreign, shown, given)]
     assert not find_planted(tmp_path, *outputs)
     assert_private(tmp_path / "store")
+
+
+@pytest.mark.thorough
+def test_a_warning_of_a_test_is_masked(tmp_path):
+    (tmp_path / "test_it.py").write_text(WARNING)
+    output = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "splitbrain.pytest_plugin", "--cluster=sim"],
+        cwd=tmp_path,
+        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "DB_PASSWORD": "PlantedWarning7"},
+        capture_output=True,
+        text=True,
+        check=False,
+    ).stdout
+    assert "UserWarning: no TLS for ***" in output, output
 
 
 def test_a_plan_gets_its_secrets_from_the_key_or_the_environment(tmp_path, monkeypatch):

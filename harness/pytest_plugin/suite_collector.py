@@ -178,13 +178,19 @@ class SuiteCollector:
     def pytest_warning_recorded(
         self, warning_message: warnings.WarningMessage, nodeid: str
     ) -> None:
-        """Take a guard out of pytest's summary of warnings, if the suite's report has it."""
+        """Mask a warning in pytest's summary, or take it out if the suite's report has it."""
         terminal = self._config.pluginmanager.get_plugin("terminalreporter")
         test = self._tests.get(nodeid)
-        if terminal is None or test is None or warning_message.category is not GuardWarning:
+        if terminal is None or test is None or not test.uses_splitbrain:
             return
-        if any(text.endswith(str(warning_message.message)) for text in test.warnings):
-            del terminal.stats.get("warnings", [])[-1:]
+        from splitbrain.util.masking import mask_text  # noqa: PLC0415 - keeps pytest quick
+
+        listed = terminal.stats.get("warnings", [])
+        is_guard = warning_message.category is GuardWarning
+        if is_guard and any(text.endswith(str(warning_message.message)) for text in test.warnings):
+            del listed[-1:]
+        elif listed:
+            listed[-1].message = mask_text(listed[-1].message)
 
     def _take_shared_runs(self, attachment: Attachment, test_id: str) -> Attachment | None:
         """Store remote pages, and give the whole runs of shared clusters their own rows.
