@@ -170,7 +170,8 @@ class Sweeper:
 
     def _make_folder(self, parent: Path) -> Path:
         folder = parent / str(next(self._numbers))
-        folder.mkdir(mode=0o700, parents=True)
+        parent.mkdir(mode=0o700, exist_ok=True)
+        folder.mkdir(mode=0o700)
         return folder
 
     def _run_jobs(self, processes: Processes, parent: Path, jobs: Sequence[Job]) -> list[Testimony]:

@@ -244,6 +244,7 @@ def test_the_first_unknown_try_keeps_its_files_where_only_the_user_can_read_them
     first, *others = sweep(Kind({"a": UNKNOWN})).trials[0].tries
     assert (tmp_path / first.output).parent.stat().st_mode & 0o777 == 0o700
     assert [it.output for it in others] == [None, None]
+    assert (tmp_path / "tries").stat().st_mode & 0o777 == 0o700
 
 
 def test_a_run_in_a_store_of_the_tests_own_keeps_its_path(sweep):
