@@ -63,7 +63,7 @@ SYSTEM = """
 class Talkative(MemorySystem):
     def __init__(self, *, password):
         super().__init__(forgetful=True)
-        assert password == "Planted" + "Option7"
+        assert password == "Planted" + "option7".title()
         said = iter([f"refused {password}"])
 
         def complain():
