@@ -36,6 +36,7 @@ from splitbrain.pytest_plugin.sweeping.served import name_in_file
 from splitbrain.search.sweep.processes import Isolation, Session
 from splitbrain.search.sweep.selection import Selection
 from splitbrain.search.sweep.sweeper import Sweeper, SweepRequest
+from splitbrain.util.masking import mask_text
 from splitbrain.util.private_folder import hand_over, make_private_folder
 from splitbrain.util.signals import collected_interrupts
 
@@ -109,7 +110,7 @@ def _make_request(
         _release_hosts(runners)
     parent = choose_index_store(config) / SWEEPS
     make_private_folder(parent)
-    name = re.sub(r"\W+", "-", item.name, flags=re.ASCII).strip("-")[:60]
+    name = re.sub(r"\W+", "-", mask_text(item.name), flags=re.ASCII).strip("-")[:60]
     folder = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=parent))
     hand_over(folder)
 
