@@ -109,9 +109,9 @@ class Log:
     def restart(self, base: Base) -> None:
         """Delete all entries, and continue after another base."""
         self.base_index = self.last_index = base.index
-        self._terms = [base.term]
-        self._texts = [NO_OP]
-        self._hashes = [base.hash]
+        self._terms: list[int] = [base.term]
+        self._texts: list[str] = [NO_OP]
+        self._hashes: list[bytes] = [base.hash]
 
     def entries_from(self, first: int) -> list[Entry]:
         """Return the entries from index `first` on, which may be the index after the last entry."""
