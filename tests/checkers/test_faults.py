@@ -253,18 +253,20 @@ UNMET = counted("p-1", "partition", 0)
 KILL = life("k-1", "kill", *FINE, resolved=WHERE)
 SILENT = (Status.VALID, [])
 WARNED = (Status.VALID, ["partial-schedule"])
+UNTESTED = (Status.UNKNOWN, ["unmet-faults"])
 
 
 @pytest.mark.parametrize(
     ("lives", "parameters", "expected"),
     [
-        ([UNMET], {"kinds": ["partition"]}, WARNED),
+        ([UNMET], {"kinds": ["partition"]}, UNTESTED),
         ([UNMET, KILL], {"kinds": ["partition", "kill"]}, WARNED),
-        ([UNMET], {"written": True}, WARNED),
+        ([UNMET], {"written": True}, UNTESTED),
         ([UNMET, KILL], {"written": True}, WARNED),
-        ([UNMET], {"kinds": ["partition"], "facts": {"transcript": {}}}, WARNED),
-        ([UNMET], {"of_package": ["partition", "kill"]}, WARNED),
-        ([counted("c-1", "clock", 0)], {"kinds": ["clock"]}, WARNED),
+        ([UNMET], {"kinds": ["partition"], "facts": {"may_avoid_faults": True}}, WARNED),
+        ([UNMET], {"kinds": ["partition"], "facts": {"transcript": {}}}, UNTESTED),
+        ([UNMET], {"of_package": ["partition", "kill"]}, UNTESTED),
+        ([counted("c-1", "clock", 0)], {"kinds": ["clock"]}, UNTESTED),
         ([counted("p-1", "partition", 3, spared=["multicast"])], {}, WARNED),
         ([UNMET, KILL], {"of_package": ["partition", "kill"]}, SILENT),
         ([UNMET, counted("p-2", "partition", 1)], {"kinds": ["partition"]}, SILENT),

@@ -39,7 +39,7 @@ def run(tmp_path):
     values = {None: {"n1": "a proof"}, ListDaemons: [encode_spec(SPEC)]}
     return Connection(
         steps=[], unrepeatable=[], values=values, ids=itertools.count(1), folder=tmp_path,
-        ended_with=None, unawaited_lines={}, unentered_lines={}, missing_waits={},
+        ended_with=None, pending_remarks={}, missing_waits={},
     )  # fmt: skip
 
 
@@ -241,9 +241,9 @@ def test_an_async_step_is_taken_only_when_it_is_awaited_and_says_so(cluster, run
         step.heal()
     with pytest.raises(UsageError, match="write `async with`"), step:
         pass
-    assert (run.steps, len(run.unawaited_lines)) == ([], 1)
+    assert (run.steps, len(run.pending_remarks)) == ([], 1)
     asyncio.run(step)
-    assert (len(run.steps), run.unawaited_lines) == (1, {})
+    assert (len(run.steps), run.pending_remarks) == (1, {})
 
 
 def test_the_async_form_of_a_fault_is_true_and_equal_only_to_itself(cluster):

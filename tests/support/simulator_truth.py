@@ -10,6 +10,7 @@ from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
 
+from splitbrain.cluster.layers import Hold
 from splitbrain.cluster.sim.calls import SimCalls
 from splitbrain.cluster.sim.clocks import SimClocks
 from splitbrain.cluster.sim.disk import SimDisks
@@ -129,13 +130,17 @@ class Truth:
         for name, what in {"crash": "killed", "stop": "stopped", "pause": "paused"}.items():
             self._tap(SimNode, name, lambda it, what=what: it.life and self._note(what, it.name))
         self._tap(SimNode, "_perform", lambda node, *_: self._note("active", node.name))
-        self._tap(SimNode, "_log_death", lambda node, _: self._note("exit", node.name))
+        self._tap(SimNode, "_die", lambda node, _: self._note("exit", node.name))
         self._tap(SimNode, "_trace", self._traced)
         self._tap(SimNode, "_end", self._ended)
         self._tap(SimCalls, "_deliver_reply", lambda _, it, __: self._note("reply", it.node))
         self._traced_bytes = defaultdict(int)
         self._pushes = []
         self._tap(SimCalls, "_deliver_push", self._note_push)
+
+    def _note_if_free(self, daemons, node):
+        if not daemons.ended and daemons._layers.held((node, daemons.daemon)) is not Hold.DOWN:
+            self._note("free", node)
 
     def _note_push(self, calls, _call, payload, _record):
         self._pushes.append((self._clock.now_ns, repr(calls.system.decode_reply(payload))))
@@ -169,7 +174,7 @@ class Truth:
     def _tap_faults(self):
         self._tap(SimHosts, "cut_power", lambda _, nodes: self._note("power", *nodes))
         self._tap(SimHosts, "reboot", lambda _, node: self._note("rebooted", node))
-        self._tap(SimDaemons, "settle", lambda it, n: it.may_start(n) and self._note("free", n))
+        self._tap(SimDaemons, "settle", self._note_if_free)
         self._tap(SimDisks, "corrupt", lambda _, nodes: self._note("corrupt", *nodes))
         owners = {"cut": SimNetwork, "shape": SimNetwork, "skew": SimClocks, "fail": SimDisks}
         for name, owner in (owners | {"pause": SimDaemons, "kill": SimDaemons}).items():
