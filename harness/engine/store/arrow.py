@@ -103,10 +103,9 @@ def _buffer(items: NDArray[Any]) -> Any:  # noqa: ANN401
 def _make_string_array(texts: list[str]) -> Any:  # noqa: ANN401
     content = BytesIO()  # filled one by one, so that there is never a second copy of all texts
     lengths = np.fromiter((content.write(text.encode()) for text in texts), np.int64, len(texts))
-    offsets = _array(lengths_to_offsets(lengths)).cast(pa.int32())  # raises beyond 2 GB
-    return pa.StringArray.from_buffers(
-        len(texts), offsets.buffers()[1], pa.py_buffer(content.getvalue())
-    )
+    offsets = lengths_to_offsets(lengths).astype(np.int32, casting="same_value")  # up to 2 GB
+    data = pa.py_buffer(content.getvalue())
+    return pa.StringArray.from_buffers(len(texts), _buffer(offsets), data)
 
 
 def _encode_integers(column: IntegerColumn) -> Any:  # noqa: ANN401 - the library's types are its own
