@@ -2,6 +2,8 @@
 
 import json
 from dataclasses import replace
+from itertools import islice
+from types import SimpleNamespace
 
 import pytest
 from analysis.recovery import hurried_stores
@@ -13,7 +15,7 @@ from splitbrain.checkers.every_run.recovery import Recovery
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.core.verdict import valid
 from splitbrain.engine.controller.final.prober import Prober
-from splitbrain.engine.controller.final.sample_search import SIZE
+from splitbrain.engine.controller.final.sample_search import SIMULATED, SIZE, Sample, SampleSearch
 from splitbrain.engine.controller.final.sampler import Sampler
 from splitbrain.engine.report.checker_text import list_checker_marks
 from splitbrain.engine.report.glyphs import UNICODE
@@ -191,3 +193,20 @@ def test_a_sample_is_completed_although_the_first_client_asks_a_removed_node(mon
     simulate(catalog.plan_of_bug(catalog.bug("two-changes"), seed=1, cluster="sim"))
     assert 1 in stretches
     assert len(stretches) < 50
+
+
+def test_a_sample_that_never_grows_ends_after_few_looks_at_the_history(monkeypatch):
+    """If no node need serve, as after damage to all disks, no operation counts for the sample."""
+    clock = SimpleNamespace(now_ns=0)
+    search = SampleSearch(
+        effort=SIMULATED, build_service=None, now_ns=lambda: clock.now_ns, may_hurry=False
+    )
+    search.service = SimpleNamespace(meter=SimpleNamespace(pace=1), bound_ns=10**10)
+    empty = Sample((), [], is_slow=False, is_load_worse=False)
+    monkeypatch.setattr(search, "_take", lambda *_: empty)
+
+    stretches = search.plan(size=1, from_ns=0)
+    for stretch in islice(stretches, 100):
+        # At 100 operations a second, the first one is sent at once and takes a millisecond.
+        clock.now_ns += min((stretch.operations - 1) * 10**7, stretch.limit_s * 10**9) + 10**6
+    assert next(stretches, None) is None

@@ -114,8 +114,11 @@ class SampleSearch:
                     from_ns = self.now_ns()
 
             is_hurried = sample.is_good and from_ns < due_ns and self._may_hurry(sample)
-            # The first clients get all of a short stretch, and their node may be left out.
-            missing = size - len(sample.rows) if sample.is_good and has_grown else size
+            missing = size - len(sample.rows) if sample.is_good else size
+            if not has_grown:
+                # The first clients get all of a short stretch, and their node may be left out. If
+                # all nodes are, single operations would take thousands of looks to use up the time.
+                missing = max(size, SIZE)
             shortest_s, longest_s = (limit_s * pace for limit_s in STRETCH_S)
             limit_s = min(longest_s, shortest_s + (self.now_ns() - began_ns) / NS / 2)
             yield NextStretch(missing, limit_s, is_hurried)
