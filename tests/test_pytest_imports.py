@@ -11,9 +11,10 @@ from splitbrain.util.process_tuning import collecting_seldom
 
 LIBRARIES = ("pandas", "paramiko", "hypothesis", "distributed", "cryptography", "pyarrow.compute")
 OWN_MODULES = (
-    *("hunt", "planner", "shrinking", "claims", "symbols", "cli.hunt", "parallel.calls"),
-    *("formats", "verdicts.files", "web"),
-    *("report.pictures.choice", "report.terminal.brief", "report.terminal.console"),
+    *("search.hunt", "search.planner", "search.claims", "shrinking", "analysis.symbols"),
+    *("cli.hunt", "cli.web", "parallel.calls", "engine.report.pictures.choice"),
+    *("formats.read", "formats.checking.history_file"),
+    *("engine.report.terminal.brief", "engine.report.terminal.console"),
     *("cluster.ssh", "cluster.ssh_cluster", "cluster.embedded.cluster", "cluster.vagrant.cluster"),
     *("system_under_test.databases", "system_under_test.maelstrom", "checkers.transactions"),
 )

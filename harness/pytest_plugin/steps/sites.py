@@ -84,7 +84,7 @@ def taking_site() -> Iterator[Site]:
 
 @contextmanager
 def reserving_subnet(site: Site, *, is_loopback: bool) -> Iterator[None]:
-    """Give a site a subnet that no other has while the context is open. Raises: UsageError."""
+    """Reserve a subnet for a site while the context is open. Raises: UsageError."""
     with ExitStack() as claims:
         with _lock:
             for number in _list_candidates(site, is_loopback=is_loopback):

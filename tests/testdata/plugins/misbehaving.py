@@ -10,6 +10,7 @@ import sys
 import threading
 from dataclasses import dataclass, field
 
+import splitbrain
 from splitbrain.checkers.every_run.stats import Stats
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.core.fault import At, Fault, ResolvedFault
@@ -261,7 +262,7 @@ class Workload:
 
 
 @unreliable
-class WithClients(Workload):
+class WithClients(Workload, splitbrain.Workload):
     def precheck(self, load, cluster): ...
     def before_up(self, cluster): ...
     def clients(self, load, cluster):

@@ -50,7 +50,7 @@ def breaks_later():
     raise OSError("in the teardown")
 
 def test_teardown(splitbrain, breaks_later):
-    splitbrain.run(system="raft", nodes=3, time_limit=1)
+    assert splitbrain.run(system="raft", nodes=3, time_limit=1).history
 """
 
 
