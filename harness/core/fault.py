@@ -337,6 +337,8 @@ class DrawContext:
     """How many operations may be under way at a time."""
     can_transfer_leadership: bool = True
     """False if the system's members can only be added and removed."""
+    moves_conditions: bool = True
+    """Whether a fault that waits for a condition is moved to its turn."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

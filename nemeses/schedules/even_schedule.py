@@ -118,7 +118,8 @@ def draw_kinds_in_turns(nemeses: Sequence[Nemesis], seed: int, context: DrawCont
         for kind in stretch.kinds:
             rng = Keyed.of(seed, "draw", kind).child("stretch", stretch.number)
             drawn = draw_valid_faults(nemesis_by_kind[kind], rng, stretch_context)
-            drawn = tuple(_watch_from(fault, stretch.start_s) for fault in drawn)
+            if context.moves_conditions:
+                drawn = tuple(_watch_from(fault, stretch.start_s) for fault in drawn)
             faults.extend(_move_to_stretch(drawn, stretch.start_s, kind, counts[kind]))
             counts[kind] += len(drawn)
     return Schedule(tuple(sorted(faults, key=by_start)))

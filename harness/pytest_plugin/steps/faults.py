@@ -49,7 +49,7 @@ class ActiveFault(Handle, TakesSteps):
     _connection: Connection = field(repr=False)
     _timeout_s: float = field(repr=False)
     _is_healed: bool = field(default=False, repr=False)
-    _was_over_at_once: bool = field(default=False, repr=False)
+    _was_over_at_once: bool = field(default=False, repr=False, kw_only=True)
     """Whether the call that injected it has also healed it."""
     _noun = "a fault"
     _advice = "use its .nodes, or .proof"
