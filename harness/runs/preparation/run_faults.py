@@ -162,7 +162,7 @@ def _draw_faults(
 
 def make_draw_context(plan: Plan, system: System, cluster: Cluster) -> DrawContext:
     """Return what nemeses may know when they draw faults for a plan."""
-    interval = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
+    interval: dict[str, Any] = {} if plan.interval_s is None else {"interval_s": plan.interval_s}
     # The "powers" are what faults can aim at besides plain nodes: the leader, and the clients'
     # packets. A plan that `observes` infers the leader if the system does not report it.
     powers = {"primaries"} if implemented(system.primaries) or plan.observes else set()
