@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, finalize
 
 
 class Recorder:
@@ -34,6 +34,7 @@ class Recorder:
         self, path: str | Path, certain: tuple[type[BaseException], ...] = (ConnectionRefusedError,)
     ) -> None:
         self._file = Path(path).open("wb", buffering=0)  # noqa: SIM115 - open as long as the recorder
+        finalize(self, self._file.close)
         self._certain = certain
         self._lock = threading.Lock()
         self._fresh = itertools.count()

@@ -93,7 +93,8 @@ def test_clients_may_sleep_or_do_nothing():
     assert [item.key for item in history_of(one_works)] == ["n2"] * 3
 
 
-@pytest.mark.filterwarnings("error")
+# The collection also finds files that earlier tests have left open.
+@pytest.mark.filterwarnings("error", "ignore::ResourceWarning")
 def test_the_load_may_end_within_a_try():
     async def cleans_up(client):
         try:
