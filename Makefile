@@ -8,7 +8,7 @@
 ##
 ## make test-changed  the tests near the files that you changed: at most a minute
 ## make check         format, lint, types, import contracts, and the quick tests without hosts
-## make test          make check without types, and the quick tests on embedded hosts: 4 minutes
+## make test          make check without types, and the quick tests on embedded hosts: 2 minutes
 ## make test-all      every test; takes hours, and resumes where it stopped: MINUTES=60 (root)
 ## make compare-verdicts  the verdicts that your changes alter: BASE=HEAD ONLY=runs,logs RUNS=20
 ##
@@ -54,6 +54,9 @@ SWEEP ?=
 PLANNER ?=
 # Files or cases, in place of all those of test-slow or test-vagrant.
 TESTS :=
+# Further markers for the tests on machines, such as ALSO='not slow'.
+ALSO :=
+AND_ALSO := $(if $(ALSO), and $(ALSO))
 PYTEST_ARGS :=
 RESUME :=
 TABLE :=
@@ -72,7 +75,7 @@ ifeq ($(origin TIER),command line)
 $(error there are no tiers any more: choose tests with ONLY=WORD, or a part of `.ci/run --list`)
 endif
 
-.PHONY: test-packages findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-vagrant-ci test-ordinary test-containers test-kubernetes test-kubernetes-ci test-replay test-lowest test-debian-13 check lint style types format test test-all test-rest test-changed test-embedded test-without-hosts test-box-builds pytest test-wheel test-slow databases test-defaults constraints clean
+.PHONY: test-packages findings-ci blind-ci lint-scripts install help docs findings recall recall-ci blind verdicts demo fuzz fuzz-ci gate gate-ci vagrant-demo test-vagrant test-ordinary test-containers test-kubernetes test-replay test-lowest test-debian-13 check lint style types format test test-all test-changed test-without-hosts test-box-builds pytest test-wheel test-slow databases constraints clean
 
 install: $(STAMP) $(LINKED) $(VENV)/.helper
 
@@ -247,7 +250,7 @@ check: install
 	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts lint
 
 test: install
-	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts test-embedded style
+	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts test-smoke style
 
 test-changed: install
 	@$(BIN)/python tests/support/changed_tests.py --files $(FILES) $(if $(MINUTES),--minutes $(MINUTES)) \
@@ -257,14 +260,9 @@ test-all: install
 	@$(BIN)/python tests/support/all_tests.py $(if $(RESUME),--resume $(RESUME)) $(if $(TABLE),--table) \
 	    $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
-# What `make test` leaves out or shortens, except the slow tests.
-test-rest: types
-	@$(MAKE) --no-print-directory test-without-hosts QUICK=--after-quick
-	$(BRIEFLY_ON_HOSTS) $(ALL_HOSTS)
-
 # Of a plug-in that pytest finds by itself, it compiles the whole package anew to rewrite assertions.
 PLUGINS := --disable-plugin-autoload -p splitbrain.pytest_plugin -p timeout -p hypothesispytest
-PYTEST := $(BIN)/python -m pytest -q $(PLUGINS) $(if $(SPLITBRAIN_CI),--durations=25) $(PYTEST_ARGS)
+PYTEST := $(BIN)/python -m pytest -q $(PLUGINS) $(PYTEST_ARGS)
 NO_MACHINES := not vagrant and not containers and not kubernetes and not replay
 NO_HOSTS := not embedded and not browser and not wheel and $(NO_MACHINES)
 
@@ -273,25 +271,30 @@ test-without-hosts: install
 	$(PYTEST) -p xdist -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(QUICK) \
 	    -p no:cacheprovider -m 'not slow and $(NO_HOSTS)' tests
 
-QUICK_HOSTS := tests/runs/test_embedded_runs.py \
-    $(patsubst %,tests/cluster/test_embedded_%.py,network daemons disks clocks)
-ALL_HOSTS := tests 'system_under_test/suites/test_reference_systems.py::test_raft[register]'
 ON_HOSTS := sh tests/support/as_root.sh $(PYTEST) --cluster embedded
-BRIEFLY_ON_HOSTS := $(ON_HOSTS) -m '(embedded or browser) and not slow and not wheel'
-test-embedded: install
-	$(BRIEFLY_ON_HOSTS) $(if $(QUICK),$(QUICK) $(QUICK_HOSTS),$(ALL_HOSTS))
+NEEDS_HOSTS := (embedded or browser or wheel) and $(NO_MACHINES)
+SUITES := system_under_test/suites
+# Importing all other test files would take longer than some sessions themselves.
+files_with = $$(grep -rlE --include='test_*.py' 'mark\.$(1)' tests)
 
-# Tests that together use each part of what runs on nodes.
-OF_AGENT := $(addprefix tests/,cluster/test_agent.py engine/controller/test_observer.py \
-    nemeses/test_reset.py \
-    'cluster/test_inventory_hosts.py::test_all_facets_work_with_every_login[sudo]' \
-    cluster/test_ownership.py::test_only_files_that_the_daemon_created_are_damaged_copied_and_removed \
-    cluster/test_ownership.py::test_a_declared_directory_is_emptied_but_not_where_its_links_lead \
-    cluster/test_embedded_disks.py::test_disk_without_faults_supports_all_operations \
-    cluster/test_embedded_disks.py::test_expired_lease_heals_disks \
-    cluster/test_embedded_clocks.py::test_daemon_without_preload_sees_the_skew \
-    cluster/test_embedded_packets.py::test_tcp_works_with_all_faults_combined \
-    system_under_test/maelstrom/test_nodes.py::test_messages_are_delayed_counted_and_stored)
+.PHONY: test-smoke test-hosts test-alone test-under-load
+test-smoke: install
+	$(ON_HOSTS) -m 'smoke and not slow' $(QUICK) $(call files_with,smoke)
+
+# Runs on hosts mostly wait, so there are more workers than cores.
+test-hosts: install
+	$(ON_HOSTS) -p xdist -n $(WORKERS) --dist loadgroup --no-loadscope-reorder $(QUICK) \
+	    -p no:cacheprovider -m '$(NEEDS_HOSTS) and not slow and not alone' -k '$(ONLY)' tests
+
+test-alone: install
+	$(ON_HOSTS) -m '$(NEEDS_HOSTS) and not slow and alone' $(QUICK) $(call files_with,alone)
+
+TIMES ?= 3
+test-under-load: install
+	sh tests/support/beside_load.sh $(TIMES) $(MAKE) test-hosts \
+	    PYTEST_ARGS=--results=build/ci/under-load; status=$$?; \
+	    $(BIN)/python tests/support/case_summary.py build/ci/under-load; exit $$status
+
 .PHONY: test-newest-python
 test-newest-python: install
 	sh tests/platforms/newest_python.sh
@@ -301,11 +304,9 @@ test-node-python: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python -P tests/support/oldest_node_python.py
-	$(PYTEST) -m slow tests/platforms/test_node_pythons.py
-	$(BRIEFLY_ON_HOSTS) -p oldest_node_python $(OF_AGENT)
+	$(ON_HOSTS) -p oldest_node_python -m node_python $(call files_with,node_python)
 
-# Importing all other test files would take longer than building the wheel.
-OF_WHEEL := $$(grep -rl --include='test_*.py' 'mark\.wheel' tests)
+OF_WHEEL := $(call files_with,wheel)
 test-wheel: install
 	$(PYTEST) -m 'wheel and not slow and not vagrant' $(OF_WHEEL)
 
@@ -317,7 +318,7 @@ pytest: install
 
 test-box-builds: container-engines
 	sh harness/cluster/install_packages.sh qemu-system-arm qemu-efi-aarch64
-	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_builds.py
+	@$(MAKE) --no-print-directory test-vagrant
 
 databases: install
 	$(BIN)/splitbrain doctor --fix --system etcd,redis,postgres,patroni,zookeeper,rabbitmq,nats,kafka,cassandra,hazelcast,galera,mysql,mongodb
@@ -327,19 +328,12 @@ test-packages: databases
 	sh harness/cluster/install_packages.sh go-dqlite etcd-client iptables
 	sh vagrant/packages.sh
 
-DEFAULTS := $(DATABASES)/test_defaults_are_valid.py
 test-slow: install
-	$(ON_HOSTS) -m slow -k '$(ONLY)' $(or $(TESTS),tests --ignore $(DEFAULTS))
-
-test-defaults: install
-	$(ON_HOSTS) -m slow -k '$(ONLY)' $(DEFAULTS)
+	$(ON_HOSTS) -m 'slow and $(NO_MACHINES)' -k '$(ONLY)' $(or $(TESTS),tests)
 
 test-vagrant: install
 	@sh vagrant/packages.sh
-	$(PYTEST) -m vagrant -k '$(ONLY)' $(or $(TESTS),tests/cluster/vagrant)
-
-test-vagrant-ci:
-	@$(MAKE) --no-print-directory test-vagrant TESTS=tests/cluster/vagrant/test_vagrant_run.py
+	$(PYTEST) -m 'vagrant$(AND_ALSO)' -k '$(ONLY)' $(or $(TESTS),tests/cluster/vagrant)
 
 # Real VirtualBox without its kernel module. ONLY=start does not wait for the guest to boot.
 .PHONY: test-virtualbox
@@ -358,20 +352,17 @@ container-engines: install
 	@$(BIN)/python tests/cluster/containers/container_engine.py --install
 
 test-containers: container-engines
-	$(PYTEST) -m containers -k '$(ONLY)' tests/cluster/containers
+	$(PYTEST) -m 'containers$(AND_ALSO)' -k '$(ONLY)' tests/cluster/containers
 
 test-kubernetes: install
 	@$(BIN)/python -c 'import rattler' 2>/dev/null || \
 	    $(BIN)/python -m pip install --quiet --constraint constraints.txt py-rattler
 	@$(BIN)/python tests/cluster/kubernetes/kubernetes_cluster.py --install
-	$(PYTEST) -m kubernetes -k '$(ONLY)' tests/cluster/kubernetes
-
-test-kubernetes-ci:
-	@$(MAKE) --no-print-directory test-kubernetes ONLY=test_every_fault_once KUBELETS=1
+	$(PYTEST) -m 'kubernetes$(AND_ALSO)' -k '$(ONLY)' tests/cluster/kubernetes
 
 test-replay: install
 	@$(BIN)/splitbrain doctor --fix --cluster replay --system redis
-	$(PYTEST) -m replay -k '$(ONLY)' tests/cluster/replay
+	$(PYTEST) -m 'replay$(AND_ALSO)' -k '$(ONLY)' tests/cluster/replay
 
 test-debian-13:
 	sh tests/platforms/debian_13.sh $(ONLY)

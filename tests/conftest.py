@@ -14,7 +14,7 @@ import pytest
 from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
-from recorded_results import ResultRecorder, Results
+from recorded_results import ResultRecorder, Results, Resumer
 from scaling import EXAMPLES, is_scaled
 from time_limit import TimeLimit
 
@@ -47,8 +47,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--results",
         type=Path,
-        help="record results in this folder of a commit, and leave out what has passed in it",
+        default=os.environ.pop("SPLITBRAIN_CI_RESULTS", None),  # not for sessions that tests start
+        help="record the result and the time of each case in this folder",
     )
+    parser.addoption("--resume", action="store_true", help="leave out what has passed in --results")
     parser.addoption(
         "--earlier-results",
         action="append",
@@ -61,13 +63,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if IN_CI and not _is_worker(config):  # workers report their skips to the main process
         config.pluginmanager.register(SkipGuard())
-    if folder := config.getoption("--results"):
+    resumes = config.getoption("--resume")
+    if (folder := config.getoption("--results")) and not _is_worker(config):
         results = Results(folder.resolve(), config.getoption("--earlier-results"))
         config.pluginmanager.register(ResultRecorder(results))
+        if resumes:
+            config.pluginmanager.register(Resumer(results))
     if stop_at := config.getoption("--stop-at"):
         config.pluginmanager.register(TimeLimit(stop_at))
-    if (folder or stop_at) and config.getoption("numprocesses", None):
-        raise pytest.UsageError("--results and --stop-at need a single process: leave out -n")
+    if (resumes or stop_at) and config.getoption("numprocesses", None):
+        raise pytest.UsageError("--resume and --stop-at need a single process: leave out -n")
     quick = config.getoption("--quick")
     divisor = 10 if quick else 3 if config.getoption("--after-quick") else 1
     settings.register_profile(
@@ -153,7 +158,7 @@ def _no_embedded_hosts() -> str | None:
     if status == preflight.MISSING:
         return f"embedded hosts need {missing[0][0]}"
     if os.geteuid() != 0:
-        return "embedded hosts need root: `make test-embedded`, or run pytest by way of it"
+        return "embedded hosts need root: `make test-hosts`, or run pytest by way of it"
     return None if has_program("nft") else "embedded hosts need nft: `splitbrain doctor --fix`"
 
 

@@ -109,7 +109,7 @@ def test_a_session_begins_with_the_stalest_file_and_stops_when_its_time_is_up():
     Path("test_b.py").write_text("import time\ndef test_it(): time.time = lambda: 9e9")
     results_of("old").append("test_a.py::test_it", "passed", 1)
     new = results_of("new")
-    arguments = (f"--results={new.folder}", "--stop-at=8e9", "test_a.py", "test_b.py")
+    arguments = (f"--results={new.folder}", "--resume", "--stop-at=8e9", "test_a.py", "test_b.py")
     subprocess.run((sys.executable, "-m", "pytest", *arguments), check=True)
     assert set(new.latest()) == {"test_b.py::test_it"}
 

@@ -8,7 +8,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+import case_summary
 import pytest
+from recorded_results import Results
 
 from splitbrain.util.polling import wait_until
 
@@ -30,9 +32,15 @@ if grep -qsx "$SLOW" calls; then echo 9000; else echo 0; fi
 """
 """A clock that only moves while make builds the target $SLOW."""
 
-LIMIT_S = 65 * 60
-SLOWDOWN = 1.4
-"""CI must end within the limit on a machine that takes this many times its budgets."""
+SHARING = """
+import pytest
+
+@pytest.fixture(scope="module")
+def cluster(): pass
+
+def test_a(cluster): pass
+def test_b(): assert False
+"""
 
 
 class Checkout:
@@ -87,52 +95,69 @@ def test_every_part_runs_once(checkout, repository):
     assert sorted(checkout.calls) == sorted(["install", "test", *targets])
 
 
-def test_the_budgets_fit_into_the_limit_on_a_slow_machine(repository):
-    script = (repository / ".ci/run").read_text()
-    parts, stages = (
-        re.findall(rf"^{name}='([^']+)'", script, re.MULTILINE)[0].splitlines()
-        for name in ("parts", "stages")
-    )
-    budgets_s = {name: int(budget) for name, budget, _deadline in map(str.split, parts)}
-
-    def add_budgets(lane: str) -> int:
-        return sum(budgets_s[name] for name in lane.split(","))
-
-    total_s = sum(max(map(add_budgets, stage.split("+"))) for stage in stages)
-    assert total_s <= LIMIT_S / SLOWDOWN, "lower another budget in .ci/run, and shorten that part"
-
-
-def test_a_part_over_its_budget_is_reported_and_still_passes(checkout):
+@pytest.mark.parametrize(("slow", "is_over"), [("ci-demo", True), ("none", False)])
+def test_a_run_over_its_budget_is_reported_and_still_passes(checkout, slow, is_over):
     checkout.write("date", DATE)
     (checkout.folder / "date").chmod(0o755)
-    output = checkout.run("sh .ci/run test demo", SLOW="ci-demo")
-    summary = output[output.index("ci: the parts took") :]
-    assert re.search(r" 0 s of +\d+ s  test +passed\n", summary)
-    ((budget, excess),) = re.findall(r" 9000 s of +(\d+) s  demo +passed, (\d+) s over", summary)
-    assert int(budget) + int(excess) == 9000
-    assert "ci: over budget: demo\n" in summary
-    assert "remove or shorten a case" in summary
+    output = checkout.run("sh .ci/run test demo", SLOW=slow)
+    assert re.search(r" 0 s  test +passed\n", output)
+    assert ("ci: over its 45 minutes" in output) == is_over
 
 
-def test_the_tests_that_parts_name_exist(repository):
-    text = (repository / ".ci/parts.mk").read_text()
-    for name, folder in re.findall(r"^(\w+) := (\S+)$", text, re.MULTILINE):
-        text = text.replace(f"$({name})", folder)
-    named = re.findall(r"(tests/[\w/]+\.py):*(\w*)", text)
-    assert named
-    for file, test in named:
-        assert (f"def {test}(" if test else "def test_") in (repository / file).read_text()
+@pytest.mark.parametrize("file", ["Makefile", ".ci/parts.mk"])
+def test_no_makefile_names_a_test(repository, file):
+    assert re.findall(r"test_\w+(?:\.py|\[)|::test_", (repository / file).read_text()) == []
+
+
+def test_the_summary_has_the_slowest_cases_and_those_that_ever_failed(tmp_path, capsys):
+    earlier, latest = Results(tmp_path / "1"), Results(tmp_path / "2")
+    for results, outcomes in ((earlier, "failed passed"), (latest, "passed failed")):
+        results.folder.mkdir()
+        for case, outcome in zip(("flaky", "broken"), outcomes.split(), strict=True):
+            results.append(case, outcome, seconds=len(case))
+    case_summary.main(latest.folder)
+    assert capsys.readouterr().out.splitlines()[1:] == [
+        "     6 s  broken",
+        "     5 s  flaky",
+        "ci: failed earlier flaky (1 of 2 times here)",
+        "ci: FAILED broken (1 of 2 times here)",
+    ]
+
+
+@pytest.mark.thorough
+def test_the_cases_of_workers_are_recorded_once(repository, tmp_path):
+    project = Checkout(tmp_path)
+    project.write("test_some.py", SHARING)
+    project.run(
+        "python -m pytest --disable-plugin-autoload -p conftest -p xdist -n 2 --dist loadgroup",
+        status=1,
+        PYTHONPATH=f"{repository}/tests:{repository}/tests/support",
+        SPLITBRAIN_CI_RESULTS=str(tmp_path / "ci/1"),
+    )
+    recorded = sorted((case, it.outcome) for case, it in Results(tmp_path / "ci/1").read_all())
+    assert recorded == [("test_some.py::test_a", "passed"), ("test_some.py::test_b", "failed")]
+
+
+def test_a_command_beside_a_load_is_repeated_and_any_failure_counts(repository, tmp_path):
+    project = Checkout(tmp_path)
+    project.write("once", "echo run >>calls; test $(wc -l <calls) != 2")
+    # The output ends only when the busy loops have, which share it.
+    project.run(f"sh {repository}/tests/support/beside_load.sh 3 sh once", status=1)
+    assert project.calls == ["run"] * 3
 
 
 @pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("shell", ["sh", "bash"])
-@pytest.mark.parametrize(("part", "after"), [("hosts", "faults"), ("thorough", "replay")])
-def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part, after):
-    command = f"{shell} .ci/run demo hosts thorough {after}"
-    output = checkout.run(command, status=1, FAILS=f"ci-{part}")
-    assert sorted(checkout.calls) == ["ci-hosts", "ci-thorough"]
+@pytest.mark.parametrize("part", ["lint", "new-python"])
+def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part):
+    output = checkout.run(f"{shell} .ci/run demo lint new-python", status=1, FAILS=f"ci-{part}")
+    assert sorted(checkout.calls) == ["ci-lint", "ci-new-python"]
     assert f"output of ci-{part}" in output
-    assert f"ci: not run: {after} demo" in output
+    assert "ci: not run: demo" in output
+
+
+def test_a_failure_ends_its_lane(checkout):
+    assert "ci: not run: box" in checkout.run("sh .ci/run lint box", status=1, FAILS="ci-lint")
 
 
 @pytest.mark.thorough
@@ -163,7 +188,7 @@ def test_a_part_ends_at_its_deadline(checkout):
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_part_cleans_up(checkout, number, tmp_path):
     process = checkout.start(
-        "bash .ci/run -k hosts faults demo", HANGS="ci-hosts", TMPDIR=str(tmp_path)
+        "bash .ci/run -k hosts alone vagrant", HANGS="ci-hosts", TMPDIR=str(tmp_path)
     )
 
     def not_started():

@@ -45,7 +45,7 @@ SESSIONS = {
     "containers": ("test-containers",),
     "wheel": ("pytest", "TESTS=-m 'wheel and $(NO_MACHINES)' $(OF_WHEEL)"),
     "kubernetes": ("test-kubernetes",),
-    "box-builds": ("test-box-builds",),
+    "box-builds": ("test-box-builds", f"TESTS={BUILDS}"),
     "vagrant": ("test-vagrant", f"TESTS={VAGRANT} --ignore {EXAMPLE} --ignore {BUILDS}"),
     "vagrant-example": ("test-vagrant", f"TESTS={EXAMPLE}"),
 }
@@ -108,7 +108,7 @@ def run_parts(results: Results, chosen: Collection[str], stop_at: float) -> None
     done = results.passed() - {SET_UP, *SESSIONS}  # a session may have got new cases
     last_runs, interrupted = results.last_runs(), threading.Event()
     signal.signal(signal.SIGINT, lambda *_: interrupted.set())
-    options = f"PYTEST_ARGS=--results={results.folder} --stop-at={stop_at}"
+    options = f"PYTEST_ARGS=--results={results.folder} --resume --stop-at={stop_at}"
     options += f" --override-ini=timeout={CASE_LIMIT_S}"
     options += "".join(f" --earlier-results={commit}" for commit in results.earlier)
 

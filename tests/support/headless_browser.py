@@ -22,7 +22,7 @@ def why_none() -> str | None:
     if "SPLITBRAIN_CI" in os.environ:
         return None
     if os.geteuid() != 0:
-        return "a browser without a network needs root: `make test-embedded`"
+        return "a browser without a network needs root: `make test-hosts`"
     missing = [name for name in ("chromium", "chromedriver") if shutil.which(name) is None]
     return f"needs {missing[0]}: apt-get install chromium-driver" if missing else None
 
