@@ -4,9 +4,7 @@ import fcntl
 import gc
 import os
 import sys
-from collections import defaultdict
 from contextlib import suppress
-from itertools import count
 from pathlib import Path
 
 import missing_driver
@@ -15,7 +13,7 @@ from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from recorded_results import ResultRecorder, Results, Resumer
-from scaling import EXAMPLES, is_scaled
+from scaling import EXAMPLES
 from time_limit import TimeLimit
 
 from splitbrain.cluster.embedded import preflight, user_namespace
@@ -23,7 +21,7 @@ from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.packages import missing_here
 from splitbrain.cluster.programs import has_program
 
-pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts", "single_thread"]
+pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts", "single_thread", "tiers"]
 
 IN_CI = "SPLITBRAIN_CI" in os.environ
 REPOSITORY = Path(__file__).parent.parent
@@ -34,16 +32,6 @@ gc.set_threshold(50_000)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--quick",
-        action="store_true",
-        help="leave out tests marked thorough, and try a tenth of the examples and seeds",
-    )
-    parser.addoption(
-        "--after-quick",
-        action="store_true",
-        help="run only the tests that --quick leaves out or shortens, with a third of the examples",
-    )
     parser.addoption(
         "--results",
         type=Path,
@@ -100,14 +88,8 @@ def pytest_make_collect_report(collector: pytest.Collector):
         return (yield)
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Skip the tests that this machine cannot run. In CI they fail."""
-    cases = defaultdict(count)
-    selected = {
-        item: _is_selected(item, next(cases[item.parent, item.originalname])) for item in items
-    }
-    config.hook.pytest_deselected(items=[item for item in items if not selected[item]])
-    items[:] = filter(selected.get, items)
     if IN_CI:
         return
     for marker, obstacle in (("linux", _no_linux), ("embedded", _no_embedded_hosts)):
@@ -140,13 +122,6 @@ def pytest_collection_finish() -> None:
 def _is_worker(config: pytest.Config) -> bool:
     """Return whether this process is a worker of pytest-xdist."""
     return hasattr(config, "workerinput")
-
-
-def _is_selected(item: pytest.Item, case: int) -> bool:
-    """case: how many cases of the same test come before it."""
-    if any(case >= mark.kwargs.get("after", 0) for mark in item.iter_markers("thorough")):
-        return not item.config.getoption("--quick")
-    return not item.config.getoption("--after-quick") or is_scaled(item.path, item.originalname)
 
 
 def _no_linux() -> str | None:

@@ -123,7 +123,7 @@ class Own(type(catalog.system("raft", {}, seed=0))):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.usefixtures("apart")
 def test_what_a_system_declares_can_be_replayed_by_another_process(runner):
     Path("own.py").write_text(DECLARING)

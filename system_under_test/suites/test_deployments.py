@@ -5,7 +5,10 @@ Emulated Vagrant machines need longer than this repository allows a test: pass `
 
 import pytest
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.embedded,
+    pytest.mark.slow("Go builds etcd twice; CI upgrades and rolls back smaller systems"),
+]
 
 OLD = "3.7.4"
 NEW = "3.7.5"

@@ -279,7 +279,7 @@ def test(splitbrain: Runner) -> None:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_mypy_reports_wrong_types_and_misspelt_overrides(repository: Path, tmp_path: Path):
     (file := tmp_path / "typed.py").write_text(TYPED)
     command = [sys.executable, "-m", "mypy", "--strict", str(file)]

@@ -108,7 +108,11 @@ MANY_METHODS = {"system", "workload"}
 """One wrapper times all calls, so CI does not wait for each method of these to hang."""
 CASES = [
     pytest.param(
-        role, name, how, marks=[pytest.mark.slow] * (how == "hang" and role in MANY_METHODS)
+        role,
+        name,
+        how,
+        marks=[pytest.mark.slow("CI has hangs in the other roles' methods")]
+        * (how == "hang" and role in MANY_METHODS),
     )
     for how in ("exit", "raise", "return", "hang")
     for role, names in DECLARED.items()

@@ -89,7 +89,7 @@ def test_correct_updates_are_never_blamed(explained):
     [
         "stale-read",
         *(
-            pytest.param(bug, marks=pytest.mark.slow)
+            pytest.param(bug, marks=pytest.mark.slow("CI has the same runs with the first bug"))
             for bug in ("unconfirmed-read-index", "early-read-index")
         ),
     ],

@@ -212,7 +212,7 @@ def test_agrees_with_the_definition(model):
     assert statuses == set(Status)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 @pytest.mark.parametrize("model", MODELS)
 def test_agrees_with_the_definition_on_many_histories(model):
     names = set()

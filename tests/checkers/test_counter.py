@@ -277,7 +277,7 @@ def test_last_reads_of_eventual_counters(seed: int) -> None:
         assert eventual(*rows).valid is is_right_in_the_end(rows, 2), rows
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_many_counters_match_definition() -> None:
     for seed in range(2000):
         compared(seed, 50)

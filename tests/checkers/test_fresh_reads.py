@@ -229,7 +229,7 @@ def test_staleness_agrees_with_the_definitions():
     assert {Status.VALID, Status.INVALID} <= statuses
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_regular_agrees_with_the_definition_on_many_histories():
     @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))
@@ -239,7 +239,7 @@ def test_regular_agrees_with_the_definition_on_many_histories():
     agrees()
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_staleness_agrees_with_the_definitions_on_many_histories():
     @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))

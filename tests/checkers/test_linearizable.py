@@ -420,7 +420,7 @@ def test_history_without_reads_is_unknown(other):
     assert check(write, refused).valid
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI reduces a shorter history to a few operations")
 def test_proof_stays_small_in_long_ambiguous_histories():
     rows, now = [], None
     for number in range(30_000):

@@ -143,7 +143,7 @@ def test_clusters_agree_with_brute_force(explained):
         assert seen[Judgement.LINEARIZABLE if expected else Judgement.ILLEGAL, False, expected]
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_clusters_agree_with_brute_force_on_many_histories(explained):
     seen: Counter[Any] = Counter()
 

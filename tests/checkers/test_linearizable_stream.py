@@ -126,7 +126,7 @@ def test_violation_is_reported_at_the_earliest_completion():
     assert seen[False]
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_many_violations_are_reported_at_the_earliest_completion():
     seen: Counter[bool] = Counter()
 

@@ -115,7 +115,7 @@ def test_every_checker_is_minimized(name):
     assert found.total() > found[None] or any(minimized(seed, name) for seed in range(1000))
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 @pytest.mark.parametrize("name", CHECKERS)
 def test_every_checker_is_minimized_on_many_histories(name):
     found = Counter()

@@ -140,7 +140,7 @@ def test_long_forks_match_definition(seed: int) -> None:
     forked(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_many_groups_match_definition() -> None:
     for seed in range(700):
         forked(seed, 50)

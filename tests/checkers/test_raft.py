@@ -253,7 +253,7 @@ def test_proof_has_only_the_entry_concerned():
     assert shown["shortened"] == "one of 2 entries"
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has shorter traces that are valid")
 def test_large_trace():
     traces = long_run(40_000)
     assert sum(len(trace.records) for trace in traces.values()) > 200_000

@@ -172,7 +172,7 @@ def test_agrees_with_brute_force():
     agrees()
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_agrees_with_brute_force_on_many_histories():
     seen = set()
 

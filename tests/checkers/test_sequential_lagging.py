@@ -135,7 +135,7 @@ def test_agrees_with_brute_force():
     agrees()
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_agrees_with_brute_force_on_many_histories():
     @settings(max_examples=scaled(3_000))
     @given(st.integers(0, 2**40))

@@ -151,7 +151,7 @@ def test_agrees_with_the_definition(name):
     agrees()
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 @pytest.mark.parametrize("name", GUARANTEES)
 def test_agrees_with_the_definition_on_many_histories(name):
     seen = set()

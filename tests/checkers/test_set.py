@@ -213,7 +213,7 @@ def test_verdict_matches_definition(seed: int) -> None:
     compared(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same property with fewer histories is in CI")
 def test_many_sets_match_definition() -> None:
     for seed in range(2000):
         compared(seed, 50)

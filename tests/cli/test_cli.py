@@ -368,9 +368,15 @@ SHORT_RUN = "--cluster sim --nodes 3 --nemesis none --time-limit 1 --concurrency
 @pytest.mark.parametrize(
     ("redirection", "code"),
     [
-        pytest.param("| true; exit ${PIPESTATUS[0]}", 0, marks=pytest.mark.slow),
         pytest.param(
-            "| grep -m1 judging > /dev/null; exit ${PIPESTATUS[0]}", 0, marks=pytest.mark.slow
+            "| true; exit ${PIPESTATUS[0]}",
+            0,
+            marks=pytest.mark.slow("CI closes the pipe in the other ways"),
+        ),
+        pytest.param(
+            "| grep -m1 judging > /dev/null; exit ${PIPESTATUS[0]}",
+            0,
+            marks=pytest.mark.slow("CI closes the pipe in the other ways"),
         ),
         ("2>&1 | true; exit ${PIPESTATUS[0]}", 0),
         ("> /dev/full", 255),

@@ -48,6 +48,7 @@ def _read(screen) -> bytes:
 
 @pytest.mark.embedded
 @pytest.mark.timeout(600)
+@pytest.mark.alone("its cleanup removes what the killed controllers of other tests left")
 def test_held_hosts_are_entered_until_cleanup():
     try:
         run = splitbrain(*INVALID, "--keep", "--client-processes", "2")

@@ -80,7 +80,11 @@ def ending(program: subprocess.Popen[str]) -> tuple[int, str]:
     ("words", "message"),
     [
         (("--system", "own.py:Raises"), "Raises.after_start raised AttributeError"),
-        pytest.param(("--system", "own.py:Dies"), "no licence", marks=pytest.mark.slow),
+        pytest.param(
+            ("--system", "own.py:Dies"),
+            "no licence",
+            marks=pytest.mark.slow("CI has these commands with other mistakes"),
+        ),
         (("--system", "raft", "--nemesis", "own.py:Exits"), "SystemExit: not healthy (own.py, "),
     ],
 )

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.cluster.agent_client import NodeRefusedError, agent_files, archive, ask
 from splitbrain.core.errors import RemoteError
 
-pytestmark = pytest.mark.embedded
+pytestmark = [pytest.mark.embedded, pytest.mark.node_python]
 
 
 @pytest.fixture

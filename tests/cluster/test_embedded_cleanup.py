@@ -119,6 +119,7 @@ def commands():
     return found
 
 
+@pytest.mark.alone("it compares the mounts and namespaces of the whole machine")
 def test_killed_controller_leaves_nothing(begin, wait_until):
     mounts = Path("/proc/mounts").read_text()
     word = f"12345.{os.getpid()}"

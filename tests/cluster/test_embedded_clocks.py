@@ -33,6 +33,7 @@ def near(value, wanted, slack=SLACK):
     return abs(value - wanted) < slack
 
 
+@pytest.mark.smoke
 def test_jump_affects_only_the_wall_clock_and_is_healed(clocks):
     proof = clocks.clocks.skew(
         "jump", {"n1": Skew(offset_ns=3600 * SECOND), "n2": Skew(offset_ns=-86400 * SECOND)}
@@ -135,6 +136,8 @@ def without_preload(one, clock_daemon):
     one.stop()
 
 
+@pytest.mark.smoke
+@pytest.mark.node_python
 def test_daemon_without_preload_sees_the_skew(without_preload):
     cluster = without_preload
     proof = cluster.clocks.skew("a", {"n1": Skew(offset_ns=3600 * SECOND)})
@@ -215,6 +218,7 @@ def test_daemon_whose_clock_cannot_be_skewed_is_an_error(one):
     assert near(one.clocks.sample("n1")[0], 0)
 
 
+@pytest.mark.smoke
 def test_machine_clock_is_unchanged(clocks):
     before = time.time() - time.monotonic()
     clocks.clocks.skew("jump", {"n1": Skew(offset_ns=10**6 * SECOND)})

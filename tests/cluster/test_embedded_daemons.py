@@ -52,6 +52,7 @@ def state(cluster, node, pid):
     )
 
 
+@pytest.mark.smoke
 def test_killed_daemons_stay_down(started):
     proof = started.daemons.kill("k", ["n1", "n2"])
     assert running(started) == {"n3", "n4", "n5"}
@@ -185,6 +186,7 @@ def test_one_daemon_of_a_node_can_be_killed(started):
     assert started.daemons.running("n3") == {"clock": True, "stubborn": True}
 
 
+@pytest.mark.smoke
 def test_paused_daemons_resume_with_the_same_process(started):
     before = started.host("n4").run(["cat", "/run/splitbrain/daemons/clock.json"]).stdout
     proof = started.daemons.pause("p", ["n4"])
@@ -378,6 +380,7 @@ def test_readiness_condition_must_return_a_bool(one):
         ),
     ],
 )
+@pytest.mark.smoke
 def test_failed_start_reports_the_log(one, spec, expected_error):
     with pytest.raises(SetupError, match=expected_error) as caught:
         one.start({"n1": [spec]})

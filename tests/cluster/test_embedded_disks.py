@@ -96,6 +96,8 @@ def with_old(cluster):
     cluster.host("n1").run(["touch", f"{DATA}/old"])
 
 
+@pytest.mark.smoke
+@pytest.mark.node_python
 def test_disk_without_faults_supports_all_operations(writing, do):
     mounts = writing.host("n1").run(["cat", "/proc/mounts"]).stdout.decode()
     assert f"splitbrain {DATA} fuse" in mounts
@@ -103,6 +105,7 @@ def test_disk_without_faults_supports_all_operations(writing, do):
     assert outcomes(do(*ALL, "cut")) == dict.fromkeys((*ALL, "cut"), "ok")
 
 
+@pytest.mark.smoke
 def test_full_disk_rejects_new_data_but_can_be_read(writing, do):
     with_old(writing)
     proof = writing.disks.fail("full", {"n1": DiskFault(full=True)})
@@ -250,6 +253,7 @@ def test_delays_of_layers_add_up(writing, do):
     assert outcomes(do("append")) == {"append": "ok"}
 
 
+@pytest.mark.smoke
 def test_failing_disk_returns_errors(writing, do):
     proof = writing.disks.fail("error", {"n1": DiskFault(error=1.0)})
     assert proof == {"n1": {DATA: {"error": "EIO"}}}
@@ -290,6 +294,7 @@ def test_rare_disk_errors_are_proved(writing):
         assert proof == {"n1": {DATA: {"error": "EIO"}}}
 
 
+@pytest.mark.node_python
 def test_expired_lease_heals_disks(writing, do):
     writing.disks.fail("x", {"n1": DiskFault(full=True)})
     intents = writing.host("n1").run(["ls", "/var/lib/splitbrain/intent"]).stdout

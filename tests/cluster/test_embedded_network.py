@@ -70,6 +70,7 @@ def tables(cluster, node):
     return cluster.host(node).run(["nft", "list", "ruleset"]).stdout.decode()
 
 
+@pytest.mark.smoke
 def test_partition_is_directed_and_returns_its_rules(five, arrived):
     assert arrived(everyone(five)) == everyone(five)
     proof = five.network.cut("one-way", {"n1": frozenset({"n2", "n3"})})
@@ -137,6 +138,7 @@ def test_a_partition_that_rejects_resets_an_open_connection(five, wait_until):
     five.network.heal("loud")
 
 
+@pytest.mark.smoke
 def test_layers_add_up_in_any_order_of_healing(five, arrived):
     for first, second in (("a", "b"), ("b", "a")):
         cuts = {
@@ -157,6 +159,7 @@ def test_layers_add_up_in_any_order_of_healing(five, arrived):
         assert arrived(everyone(five)) == everyone(five)
 
 
+@pytest.mark.smoke
 def test_controller_is_never_cut_off(five):
     nodes = five.topology.nodes
     five.network.cut("all", {node: frozenset(nodes) for node in nodes})

@@ -179,6 +179,7 @@ def test_rate_limit(echoing):
     assert quick_s < 1.9 < slow_s  # 1 MiB at 4 Mbit/s takes 2.1 s
 
 
+@pytest.mark.node_python
 def test_tcp_works_with_all_faults_combined(echoing, wait_until):
     fault = PacketFault(
         delay_ms=2, jitter_ms=1, loss=0.01, duplicate=0.05, corrupt=0.01, reorder=0.1

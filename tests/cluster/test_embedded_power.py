@@ -253,6 +253,7 @@ os.replace("/var/lib/new", "/var/lib/old")
             disks.observe("n3", {**request, "watches": False})
             disks.stop()
 
+    @pytest.mark.alone("its sync saves what the power cuts of other tests must lose")
     def test_power_cut_that_loses_nothing_is_an_error(self, disks, monkeypatch):
         real = Canary.write
 
@@ -303,7 +304,7 @@ os.replace("/var/lib/new", "/var/lib/old")
         assert "No space left" in refused.value.stderr
         host.run(["rm", "/var/lib/full"])
 
-    @pytest.mark.slow
+    @pytest.mark.slow("CI has a run of Raft under drawn power cuts")
     def test_raft_survives_power_cuts(self, tmp_path):
         file = tmp_path / "cut.py"
         file.write_text(_NEMESIS)
@@ -327,7 +328,11 @@ os.replace("/var/lib/new", "/var/lib/old")
         ("system", "recovery"),
         [
             ("postgres", "database system was not properly shut down"),
-            pytest.param("nats", "Restored ", marks=pytest.mark.slow),
+            pytest.param(
+                "nats",
+                "Restored ",
+                marks=pytest.mark.slow("CI has the same cut with the other system"),
+            ),
         ],
     )
     def test_new_data_directory_under_fuse_survives_a_power_cut(self, tmp_path, system, recovery):

@@ -8,7 +8,7 @@ from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.facets import DiskFault, PacketFault, Skew, StressLoad
 from splitbrain.core.system import DaemonSpec
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 SECOND = 1_000_000_000
 STEPS = 250
 KINDS = ("cut", "disturb", "kill", "terminate", "pause", "skew", "disk", "burden")
@@ -67,6 +67,7 @@ class Hand:
             self.open.append((cluster.clocks.heal, layer))
 
 
+@pytest.mark.slow("CI heals the layers of each facet in any order, and has overlapping faults")
 @pytest.mark.parametrize("seed", [1, 2])
 def test_random_faults_can_be_healed_in_any_order(five, seed):
     spec = DaemonSpec(name="sleeper", argv=("/bin/sleep", "1000"), data_dirs=("/data/sleeper",))

@@ -319,7 +319,7 @@ def test_nftables_is_available():
 
 
 @EMBEDDED
-@pytest.mark.slow
+@pytest.mark.slow("CI brings up clusters of five hosts")
 @pytest.mark.parametrize("count", [3, 50])
 def test_many_hosts(count, capsys):
     before = set(parent().iterdir())

@@ -37,7 +37,14 @@ CASES = {
 @pytest.mark.embedded
 @pytest.mark.parametrize(
     ("disk", "device"),
-    [("ours", "/dev/fuse"), pytest.param("ext4", "/dev/loop-control", marks=pytest.mark.slow)],
+    [
+        ("ours", "/dev/fuse"),
+        pytest.param(
+            "ext4",
+            "/dev/loop-control",
+            marks=pytest.mark.slow("CI has the same calls on our own disk"),
+        ),
+    ],
 )
 def test_both_disks_give_the_same_results(tmp_path, disk, device):
     if not os.access(device, os.W_OK) or (disk == "ext4" and not shutil.which("mkfs.ext4")):

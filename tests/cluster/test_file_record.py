@@ -303,7 +303,6 @@ else:
     assert {int.from_bytes(it[:8]) - int.from_bytes(it[-8:]) for it in contents} <= {0, 1}
 
 
-@pytest.mark.slow
 @pytest.mark.embedded
 def test_too_much_data_is_refused_and_the_daemon_goes_on(cluster: Embedded) -> None:
     program = """

@@ -23,7 +23,13 @@ def shell(foreign, script):
 
 @pytest.mark.parametrize(
     "options",
-    [(), pytest.param(("--cluster=embedded",), marks=pytest.mark.slow)],
+    [
+        (),
+        pytest.param(
+            ("--cluster=embedded",),
+            marks=pytest.mark.slow("CI has the same suite without this option"),
+        ),
+    ],
     ids=["plain", "inside"],
 )
 @pytest.mark.packages("iptables")
@@ -31,7 +37,7 @@ def test_on_embedded_hosts(tmp_path, options):
     check_messy_suite(tmp_path, *options)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has the same suite on embedded hosts")
 @pytest.mark.packages("iptables")
 def test_on_ssh_hosts(foreign, tmp_path):
     check_messy_suite(tmp_path, f"--cluster={foreign.file('messy', nodes={'n1': {}})}")

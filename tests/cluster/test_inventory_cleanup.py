@@ -58,7 +58,7 @@ def dead(foreign, wait_until):
     wait_until(in_order, "nothing remains", limit_s=40.0)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has a lease that expires on embedded hosts, and a run that restores these")
 def test_hosts_heal_themselves_and_cleanup_restores_them(dead, foreign, wait_until, capsys):
     path, lease = dead
     hosts = {node: foreign.cluster.host(node) for node in foreign.nodes}

@@ -51,7 +51,10 @@ def bring_up(foreign, wait_until):
     wait_until(lambda: foreign.remains() == {}, "nothing remains")
 
 
-@pytest.mark.parametrize("login_kind", LOGINS)
+@pytest.mark.parametrize(
+    "login_kind",
+    [pytest.param(it, marks=[pytest.mark.node_python] * (it == "sudo")) for it in LOGINS],
+)
 def test_all_facets_work_with_every_login(bring_up, foreign, clock_daemon, login_kind):
     cluster = bring_up(login_kind, **LOGINS[login_kind])
     assert cluster.topology.addresses == {node: foreign.address(node) for node in foreign.nodes}
@@ -98,7 +101,7 @@ def test_all_facets_work_with_every_login(bring_up, foreign, clock_daemon, login
     cluster.down()
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI pauses threads on embedded hosts, and uses the other facets through sudo")
 def test_threads_are_paused_through_sudo(bring_up, tmp_path):
     require_pauses_at_its_race(bring_up("password", **LOGINS["password"]), tmp_path)
 

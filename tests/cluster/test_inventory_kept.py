@@ -92,7 +92,7 @@ def test_the_tests_of_a_session_set_hosts_up_once_unless_one_was_restarted(forei
     assert foreign.remains() == {}
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has steps on embedded hosts, and the facets of an inventory's hosts")
 def test_a_test_takes_its_steps(foreign, tmp_path):
     arguments = write_portable_test(tmp_path, "raft", foreign.file("steps"))
     session = subprocess.run(
@@ -102,7 +102,7 @@ def test_a_test_takes_its_steps(foreign, tmp_path):
     assert foreign.remains() == {}
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has a messy suite on embedded hosts, and keeps an inventory's hosts")
 def test_what_a_test_does_to_its_nodes_does_not_outlast_it(foreign, tmp_path):
     hosts = KeptHosts()
     cluster_file = foreign.file("operated", nodes={"n1": {}, "n2": {}, "n3": {}})

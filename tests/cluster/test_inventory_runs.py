@@ -16,7 +16,7 @@ pytestmark = pytest.mark.embedded
 KINDS = ("partition", "kill", "pause", "clock")
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has this run on embedded hosts, and all facets with every login")
 @pytest.mark.parametrize("login", ["root", "jump-and-password"])
 def test_correct_raft_is_valid_under_every_kind_of_fault(foreign, tmp_path, monkeypatch, login):
     monkeypatch.setenv("SESAME", "open sesame")

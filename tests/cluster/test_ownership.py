@@ -83,6 +83,7 @@ def corrupted(cluster):
     return {cluster.disks.corrupt({"n1": fault})["n1"]["file"] for fault in faults}
 
 
+@pytest.mark.node_python
 def test_only_files_that_the_daemon_created_are_damaged_copied_and_removed(hosts, shell, tmp_path):
     shell("cd /srv; echo theirs | tee app.db.backup app.shared app.status")
     with up(hosts) as cluster:
@@ -122,6 +123,7 @@ def test_no_crash_is_aimed_at_a_file_of_others(hosts, shell, wait_until):
             cluster.data_files.heal(f"trap-{nth}")
 
 
+@pytest.mark.node_python
 def test_a_declared_directory_is_emptied_but_not_where_its_links_lead(hosts, shell):
     shell("cd /srv; mkdir -p disk/lost+found theirs; ln -s disk data; echo theirs > theirs/file")
     with up(hosts) as cluster:
@@ -200,7 +202,13 @@ def printed(capsys):
     return " ".join("".join(capsys.readouterr()).split())
 
 
-@pytest.mark.parametrize("declares", [pytest.param(True, marks=pytest.mark.slow), False])
+@pytest.mark.parametrize(
+    "declares",
+    [
+        pytest.param(True, marks=pytest.mark.slow("CI has the template that declares nothing")),
+        False,
+    ],
+)
 def test_each_run_of_the_template_starts_empty_or_stops(template, shell, capsys, declares):
     if not declares:
         undeclare()
@@ -220,7 +228,7 @@ def test_a_disk_fault_without_data_dirs_is_refused_before_the_load(template, cap
     assert 'add `data_dirs=("/PATH",)`' in printed(capsys)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI shows that only a daemon's own files are damaged and removed")
 def test_a_hunt_with_every_fault_spares_a_neighbour(template, shell, capsys, wait_until):
     undeclare()
     shell("mkdir /srv/kv; cd /srv; seq 9999 | tee kv.backup kv/values.json.backup")

@@ -81,6 +81,7 @@ def test_missing_optional_items_degrade(without):
 
 @ONE_USER
 @pytest.mark.embedded
+@pytest.mark.alone("it looks at the mounts and probes of the whole machine")
 def test_complete_machine_is_ok_and_unchanged():
     mounts = Path("/proc/mounts").read_text()
     assert preflight.status() == ("OK", [])

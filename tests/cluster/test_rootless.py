@@ -246,7 +246,7 @@ def test_drivers_reach_their_clusters_without_root_and_with_xdist(ordinary, leav
     assert "3 passed, 1 xfailed" in session.stdout, session.stdout + session.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has this sweep as root, and a run without root")
 def test_a_sweep_finds_a_lost_reply_without_root(ordinary, leaves_nothing, repository):
     for name in ("wallet.py", "test_wallet.py"):
         shutil.copy(repository / "examples/sweep" / name, ordinary.home)
@@ -281,7 +281,6 @@ def test_all_facets_work_without_root(ordinary, leaves_nothing, clock_daemon):
     assert report["expired"] == {}
 
 
-@pytest.mark.slow
 def test_run_of_an_ordinary_user_owns_its_files(ordinary, leaves_nothing):
     options = ("--nodes", "3", "--nemesis", "partition,kill,pause,clock", "--time-limit", "12")
     done = ordinary.run("-m", "splitbrain.cli.main", "run", *options, "--seed", "5", "--json")
@@ -295,7 +294,7 @@ def test_run_of_an_ordinary_user_owns_its_files(ordinary, leaves_nothing):
     assert shown.returncode == 0, shown.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has several clusters as root, and with xdist without root")
 def test_several_clusters_work_without_root(ordinary, leaves_nothing):
     options = ("--nodes", "1", "--nemesis", "none", "--time-limit", "4", "--rate", "50", "--json")
     done = ordinary.run("-m", "splitbrain", "run", "--test-count", "3", "--workers", "2", *options)
@@ -312,7 +311,7 @@ def test_exit_code_of_errors_is_kept(ordinary, leaves_nothing):
     assert "needs the machine's root" in done.stdout + done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has Ctrl-C as root, and a killed controller without root")
 def test_ctrl_c_works_without_root(ordinary, leaves_nothing, wait_until):
     store = ordinary.home / "stopped"
     arguments = ("run", "--nodes", "3", "--time-limit", "100", "--store", str(store))
@@ -342,7 +341,7 @@ def test_killed_controller_leaves_no_hosts_or_keys(ordinary, wait_until):
     assert "nothing was left behind" in ordinary.run("-m", "splitbrain.cli.main", "cleanup").stdout
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has pytest with xdist without root")
 @pytest.mark.parametrize("chosen", ["", "embedded"])
 def test_pytest_works_without_root(ordinary, leaves_nothing, chosen):
     tests = ordinary.home / f"tests{chosen}"
@@ -405,7 +404,7 @@ def test_doctor_reports_embedded_hosts_as_usable(ordinary, leaves_nothing):
     assert lacking - rights <= {"users other than root on the hosts"}
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has upgrades as root, and a run without root")
 def test_releases_for_upgrades_are_fetched_outside_of_the_private_network(
     ordinary, leaves_nothing, repository
 ):

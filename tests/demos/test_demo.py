@@ -98,7 +98,7 @@ def test_the_simulator_stands_in_for_hosts(status, what, is_simulated, monkeypat
     assert ["sim" in scene.arguments for scene in played] == [is_simulated] * 4
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI runs the demo on hosts, and finds each of its bugs in the simulator")
 def test_the_simulator_shows_the_same_bugs(monkeypatch, tmp_path, capfd):
     monkeypatch.setattr(embedded.embedded, "status", lambda: ("MISSING", [("root", "use sudo")]))
     monkeypatch.setattr(embedded.tempfile, "tempdir", str(tmp_path))

@@ -161,19 +161,17 @@ def test_the_page_names_every_facet(repository: Path) -> None:
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
 def test_they_work_on_embedded_hosts(project: Path, tmp_path: Path) -> None:
     require_valid(carry_out(project, "embedded", tmp_path / "store"), kinds(project))
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI has the same nemeses on embedded hosts")
 def test_they_work_on_hosts_of_ones_own(project: Path, inventory: str, tmp_path: Path) -> None:
     require_valid(carry_out(project, inventory, tmp_path / "store"), kinds(project))
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
 def test_the_nemesis_that_restarts_daemons_works(repository: Path, tmp_path: Path) -> None:
     page = (repository / "docs/extend/nemesis.md").read_text()
     blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)

@@ -100,7 +100,7 @@ def test_a_server_of_ones_own_is_hunted_as_printed(repository: Path, folder: Pat
 
 @pytest.mark.embedded
 @pytest.mark.parametrize("language", [*CLIENTS])
-@pytest.mark.slow
+@pytest.mark.slow("CI has the client in Go, which speaks the same protocol", but=["go"])
 def test_a_client_in_another_language_works_as_printed(
     repository: Path, folder: Path, language: str
 ) -> None:

@@ -68,7 +68,7 @@ def test_packages_are_listed_with_their_kinds(text: str) -> None:
             assert f"| `{name}` | {', '.join(f'`{kind}`' for kind in listed)} |" in text
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI reads this example, and follows other schedules on hosts")
 @pytest.mark.embedded
 def test_a_run_follows_the_example(
     example: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -90,8 +90,9 @@ class Place(NamedTuple):
 
 SIMULATED = Place("sim", ("--cluster=sim",), is_separate=False)
 SIMULATED_SEPARATELY = Place("sim-separate", ("--cluster=sim",), is_separate=True)
+SIMULATED_IN_CI = pytest.mark.slow("CI ends sessions in the simulator, and runs on hosts")
 ON_HOSTS = [
-    pytest.param(place, id=place.name, marks=[pytest.mark.slow, pytest.mark.embedded])
+    pytest.param(place, id=place.name, marks=[SIMULATED_IN_CI, pytest.mark.embedded])
     for place in (
         Place("embedded", ("--cluster=embedded",), is_separate=False),
         Place("embedded-separate", (), is_separate=True),

@@ -177,7 +177,7 @@ def test_a_spare_start_is_only_a_warning(session):
     assert re.search(r"✓ test_elsewhere +VALID .* 1\n", session.output)
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_the_index_has_the_pages_of_a_remote_worker_and_the_last_exit_code(tmp_path):
     (tmp_path / "conftest.py").write_text(LATE_EXIT_CODE)
     worker = ("-p", "xdist", "-d", "--tx", f"popen//chdir={tmp_path}")
@@ -204,7 +204,7 @@ def test_the_anomaly_of_a_flaky_example_is_kept(tmp_path):
     assert len(recording.entries) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_the_guide_on_hypothesis_passes(tmp_path, repository):
     guide = (repository / "docs/guides/hypothesis.md").read_text()
     (example,) = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)

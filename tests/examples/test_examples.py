@@ -42,7 +42,6 @@ def test_own_driver(example):
     assert "no history" in output
 
 
-@pytest.mark.slow
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_sweep(example, repository):
@@ -65,7 +64,7 @@ def test_sweep(example, repository):
     assert "1 trial: 1 survives" in output
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has the example of a sweep with one service")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_tickets(example):
@@ -78,7 +77,7 @@ def test_tickets(example):
     assert "1 trial: 1 " in project.run(*sweep).stdout
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has tests with real drivers, and the examples that take seconds")
 @pytest.mark.wheel
 @pytest.mark.embedded
 @pytest.mark.packages("etcd-client")
@@ -88,7 +87,7 @@ def test_real_suites(example):
     assert "17 passed, 1 deselected, 1 xfailed" in output
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has the README's failover of Redis, with its driver")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_failover(example):
@@ -130,7 +129,10 @@ def test_nightly(example):
     assert "those users log in again" in (project.folder / "summary.md").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.slow(
+    "CI has the rollback of this example, and upgrades of its own",
+    but=["rollback-logged: TypeError-2"],
+)
 @pytest.mark.wheel
 @pytest.mark.embedded
 @pytest.mark.parametrize("version", ["2", "2.1"])
@@ -152,7 +154,6 @@ def test_release(example, version, test, symptom):
     assert (symptom if is_rejected else "1 passed") in output.stdout
 
 
-@pytest.mark.slow
 @pytest.mark.wheel
 def test_hypothesis(example):
     project = example("hypothesis")

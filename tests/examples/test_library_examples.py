@@ -12,7 +12,7 @@ def test_an_example_has_under_100_lines(repository, name):
     assert 0 < sum(len(file.read_text().splitlines()) for file in files) < 100
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has hunts that find the bugs of other systems of one's own")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_a_hunt_finds_the_lost_job_and_the_fix_passes(example):
@@ -21,7 +21,7 @@ def test_a_hunt_finds_the_lost_job_and_the_fix_passes(example):
     project.run(*RUN, "--nemesis", "kill", "--option", "fixed=true")
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has hunts that find the bugs of other systems of one's own")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_a_hunt_finds_the_stalled_holder_and_both_fixes_pass(example):
@@ -34,14 +34,13 @@ def test_a_hunt_finds_the_stalled_holder_and_both_fixes_pass(example):
         project.run(*RUN, *stalls, "--system", f"locks.py:{name}")
 
 
-@pytest.mark.slow
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_redis_py_survives_cancelled_requests(example):
     example("snippets").run(*RUN, "--system", "cancelled.py", "--nemesis", "cancel")
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has these steps with other systems, and a valid run of PostgreSQL")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_postgres_recovers_in_all_scenarios(example):

@@ -34,14 +34,14 @@ def test_names_are_unique() -> None:
     assert sum(bug.system == "raft" for bug in BUGS) >= 12
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @each_bug
 def test_every_directed_schedule_finds_its_bug(bug: PlantedBug) -> None:
     outcome = run_once(catalog.plan_of_bug(bug, seed=0, cluster="sim"), 2000)
     assert outcome.has(bug.checker, [bug.anomaly]), str(outcome)
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @each_bug
 def test_the_correct_system_survives_the_schedule(bug: PlantedBug) -> None:
     plan = catalog.plan_of_bug(bug, seed=0, cluster="sim")

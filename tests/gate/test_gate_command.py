@@ -41,7 +41,7 @@ def test_it_passes_and_does_not_repeat_runs(
     assert "not done: correct, 1 runs: raft/register/kill" in output
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_it_fails_if_a_bug_is_found_under_another_name(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -94,7 +94,7 @@ def test_it_fails_if_a_correct_system_is_invalid(
     assert "--cluster sim --seed 0" in output
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_it_fails_if_a_correct_system_is_unknown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

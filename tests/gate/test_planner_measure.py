@@ -10,7 +10,7 @@ NEED_SITUATIONS = (
 )
 
 
-@pytest.mark.slow
+@pytest.mark.slow("it measures how well the planner searches; CI has smaller hunts by this command")
 def test_the_planner_finds_most_bugs_that_need_a_situation(capsys):
     options = ("--seeds", "1", "--jobs", "1", "--rows", "planner,correct", "--expect", "6")
     assert main(["--only", NEED_SITUATIONS, *options]) == 0, capsys.readouterr()

@@ -134,7 +134,10 @@ def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch
         "kill",
         "power",
         "partition",
-        *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("pause", "restart")),
+        *(
+            pytest.param(kind, marks=pytest.mark.slow("CI renames three other kinds"))
+            for kind in ("pause", "restart")
+        ),
     ],
 )
 def test_a_run_keeps_its_verdicts_when_its_nemesis_is_renamed(kind, tmp_path):

@@ -27,6 +27,7 @@ def answer(address: str, request: bytes) -> bytes | None:
 
 
 @pytest.mark.embedded
+@pytest.mark.node_python
 def test_every_second_reply_is_a_reset_until_it_is_healed() -> None:
     with running(ECHO) as cluster:
         if reason := cluster.resets.cannot_reset():
@@ -50,6 +51,7 @@ def test_every_second_reply_is_a_reset_until_it_is_healed() -> None:
 
 
 @pytest.mark.embedded
+@pytest.mark.node_python
 def test_a_server_without_tcp_escapes_so_the_fault_never_takes_hold() -> None:
     program = """
 import socket

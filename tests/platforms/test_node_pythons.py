@@ -49,7 +49,7 @@ def test_each_script_with_the_python_of_its_node_is_listed():
     assert scripts <= listed
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.linux
 @pytest.mark.parametrize("target", sorted({*TARGETS.values()}))
 def test_the_files_load(target):

@@ -88,7 +88,11 @@ def test_a_worker_that_dies_is_a_crash_and_is_replaced(load, project):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "names", [["backlogs", "exempt-stores", "logs"], pytest.param([], marks=pytest.mark.slow)]
+    "names",
+    [
+        ["backlogs", "exempt-stores", "logs"],
+        pytest.param([], marks=pytest.mark.slow("CI has the same with three of the generators")),
+    ],
 )
 def test_generated_cases_are_the_same_each_time_and_give_verdicts(load, monkeypatch, names):
     # The generators replace this function for their whole process.

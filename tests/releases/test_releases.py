@@ -63,7 +63,10 @@ EXIT_CODES = {
     "own-driver": 0,
 }
 RUNS = [(path.parts[-3], path.name) for path in sorted(HERE.glob("*/runs/*"))]
-ON_HOSTS = (pytest.mark.embedded, pytest.mark.slow)
+ON_HOSTS = (
+    pytest.mark.embedded,
+    pytest.mark.slow("CI replays the other stored runs, and has upgrades on hosts"),
+)
 REPLAYS = [
     pytest.param(release, run, marks=ON_HOSTS if run == "upgrade" else ())
     for release, run in RUNS

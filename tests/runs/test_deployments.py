@@ -280,7 +280,6 @@ def test_a_story_has_the_declared_kind_of_a_nemesis_that_was_named_by_its_file(t
     assert hit_text(life, (), ()) == "n1 was hit by deploy"
 
 
-@pytest.mark.slow
 @pytest.mark.embedded
 def test_a_rolling_restart_stops_at_a_node_that_does_not_start(homes, tmp_path):
     runner = Runner(cluster="embedded", store=tmp_path / "store", seed=1)
@@ -296,7 +295,6 @@ def test_a_rolling_restart_stops_at_a_node_that_does_not_start(homes, tmp_path):
     assert life.hit("ends-process") == {"n1"}
 
 
-@pytest.mark.slow
 @pytest.mark.embedded
 def test_a_build_that_does_not_start_is_invalid(plan, homes, tmp_path):
     plan = replace(plan, node_count=2, rate_hz=20, upgrade_to=Build(home=homes[3]))

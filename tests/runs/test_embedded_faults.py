@@ -9,7 +9,7 @@ from splitbrain.core.verdict import Status
 from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 SAFE = ("packets", "stop", "restart", "reboot", "stress", "disk", "dns", "power")
 
@@ -28,6 +28,7 @@ def took_hold(result: RunResult) -> set[str]:
     return {event.kind for _, event in result.evidence.faults or () if event.state == "active"}
 
 
+@pytest.mark.slow("CI has one run with all kinds in turns", but=["power"])
 @pytest.mark.parametrize("kind", SAFE)
 def test_raft_is_valid_under_each_kind(tmp_path: Path, kind: str) -> None:
     plan = Plan(
@@ -63,6 +64,7 @@ def test_raft_is_valid_under_all_kinds_in_turns(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.slow("CI corrupts files through the facet, and in a step of a test")
 def test_corruption_takes_hold_and_is_never_undone(tmp_path: Path) -> None:
     plan = Plan(
         system="raft", workload="register", nemeses=("corruption",), node_count=3, time_limit_s=15.0

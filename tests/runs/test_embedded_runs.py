@@ -120,6 +120,7 @@ def test_a_crash_is_found_in_a_long_log_that_was_freed_on_its_node(
         assert "panic: late" in anomaly.explanation
 
 
+@pytest.mark.smoke
 def test_correct_raft_is_valid_under_every_kind_of_fault(tmp_path: Path) -> None:
     result = carry_out(SHORT, tmp_path)
     assert result.failure is None
@@ -142,7 +143,7 @@ def test_a_planted_bug_is_found_by_its_directed_schedule(tmp_path: Path, name: s
     assert all(anomaly.explanation for anomaly in result.verdicts[bug.checker].anomalies)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has one such run, with every kind of fault")
 def test_runs_in_a_row_are_valid_and_see_every_fault(tmp_path: Path) -> None:
     plan = Plan(system="raft", workload="register", nemeses=KINDS, time_limit_s=30.0)
     for seed in range(100, 103):
@@ -153,14 +154,14 @@ def test_runs_in_a_row_are_valid_and_see_every_fault(tmp_path: Path) -> None:
         assert acknowledged(result) > 1000, f"seed {seed}"
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI finds these bugs with one seed on hosts, and in the simulator")
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
 def test_a_directed_schedule_finds_its_bug_with_another_seed(tmp_path: Path, name: str) -> None:
     until_found(name, 0, tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has one of these on hosts, and all in the simulator", but=["stale-read"])
 @pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
 def test_correct_raft_survives_the_schedule_of_each_bug(tmp_path: Path, name: str) -> None:
     bug = catalog.bug(name)
@@ -456,6 +457,7 @@ def networks() -> set[str]:
 
 @pytest.mark.thorough
 @pytest.mark.timeout(900)
+@pytest.mark.alone("it compares the mounts, disks and namespaces of the whole machine")
 def test_ten_kills_at_random_moments_leave_nothing_and_a_store_that_can_be_judged(
     begin: Begin, tmp_path: Path
 ) -> None:

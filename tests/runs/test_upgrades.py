@@ -54,7 +54,10 @@ def test_nodes_keep_their_data_and_stay_upgraded(tmp_path: Path) -> None:
 
 
 @pytest.mark.embedded
-@pytest.mark.parametrize("duration_s", [pytest.param(2.0, marks=pytest.mark.slow), None])
+@pytest.mark.parametrize(
+    "duration_s",
+    [pytest.param(2.0, marks=pytest.mark.slow("CI has the same upgrade without a duration")), None],
+)
 def test_other_faults_are_healed_while_an_upgrade_waits_for_their_nodes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, duration_s: float | None
 ) -> None:

@@ -120,7 +120,7 @@ def test_the_test_of_a_simulated_run_fails_until_the_bug_is_gone(capsys):
     perform(file)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI shrinks simulated runs and turns them into tests")
 @pytest.mark.embedded
 def test_a_run_on_real_nodes_becomes_a_test_of_the_one_fault_that_it_needs():
     assert run_command(["new", "system", "kv"]) == VALID

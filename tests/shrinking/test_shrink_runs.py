@@ -49,7 +49,7 @@ def require_small(bug, result, store):
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_a_bug_shrinks_and_its_case_repeats_exactly(tmp_path, capsys):
     bug, result = failing("forgotten-vote", tmp_path)
     found = require_small(bug, result, tmp_path)
@@ -177,7 +177,7 @@ def test_run_without_a_result_file_is_refused(short, tmp_path, capsys):
     assert f"splitbrain check {short}" in printed
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_run_that_does_not_fail_again_is_reported(tmp_path, capsys):
     _, result = failing("stale-read", tmp_path)
     plan = json.loads((result.path / "plan.json").read_text())
@@ -198,14 +198,14 @@ def test_replay_refuses_options_of_the_stored_run(option, name, tmp_path, capsys
     assert f"leave out --{option}" in capsys.readouterr().err
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI shrinks one planted bug, and repeats its case")
 @pytest.mark.parametrize("bug", catalog.bugs(), ids=lambda bug: f"{bug.system}-{bug.name}")
 def test_every_planted_bug_shrinks(bug, tmp_path):
     _, result = failing(bug.name, tmp_path)
     require_small(bug, result, tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI shrinks one planted bug, and repeats its case")
 @pytest.mark.parametrize(
     ("name", "seed"), [("no-write-back", 2), ("no-write-back", 3), ("arbitrary-repair", 1)]
 )

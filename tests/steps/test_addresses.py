@@ -446,7 +446,12 @@ def test_the_simulator_has_only_peer_addresses(start):
 @pytest.mark.parametrize(
     ("option", "count"),
     # CI runs these tests under plain pytest too, as an ordinary user: see test_rootless.py.
-    [pytest.param("-knot faults", 2, marks=pytest.mark.slow), ("--cluster=embedded", 3)],
+    [
+        pytest.param(
+            "-knot faults", 2, marks=pytest.mark.slow("CI has these drivers in the hosts' network")
+        ),
+        ("--cluster=embedded", 3),
+    ],
     ids=["plain", "embedded"],
 )
 @pytest.mark.thorough(after=1)

@@ -172,7 +172,7 @@ def run(cluster: LiveCluster) -> None:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_mypy_sees_the_steps(repository, tmp_path):
     (file := tmp_path / "typed.py").write_text(TYPED)
     command = [sys.executable, "-m", "mypy", "--strict", str(file)]

@@ -137,7 +137,6 @@ def test_settings_starts_and_their_replay(splitbrain):
     assert splitbrain.run(replay=cluster.result.result.path, trust=True).valid
 
 
-@pytest.mark.slow
 def test_a_crash_after_a_late_start_is_accused(splitbrain):
     arguments = {"stopped": "n1", "expect": "crash-in-log"}
     with splitbrain.start(system=Single, load=False, **arguments) as cluster:
@@ -196,7 +195,6 @@ def test_armed_faults_and_signals(splitbrain):
         cluster.sleep(0.2)
 
 
-@pytest.mark.slow
 @pytest.mark.packages("etcd-client")
 def test_etcd_grows_from_one_member(splitbrain):
     def join(*members):
@@ -266,7 +264,7 @@ def test_without_a_workload_the_end_does_not_wait_for_a_lost_quorum(splitbrain):
         assert cluster.run("n1", "redis-cli ping")
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI configures and starts stopped nodes with etcd")
 def test_redis_takes_a_flag_and_does_without_a_node(splitbrain):
     def configure(node, spec):
         return (
@@ -278,7 +276,7 @@ def test_redis_takes_a_flag_and_does_without_a_node(splitbrain):
         cluster.wait_for_operations(50)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI configures and starts stopped nodes with etcd")
 def test_nats_reads_an_edited_file(splitbrain):
     with splitbrain.start(system="nats", nodes=3, stopped="all", load=False) as cluster:
         host, path = cluster.host("n2"), cluster.daemons("n2")[0].argv[-1]
@@ -298,7 +296,7 @@ def test_nats_reads_an_edited_file(splitbrain):
         cluster.wait_for_operations(50)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI configures and starts stopped nodes with etcd")
 def test_patroni_takes_a_tag_and_is_frozen_alone(splitbrain):
     with splitbrain.start(system="patroni", nodes=3, stopped="all", load=False) as cluster:
         host, path = cluster.host("n3"), cluster.daemons("n3")[-1].argv[-1]

@@ -58,8 +58,8 @@ class Plain(Single):
     ("system", "processes", "keeps_session"),
     [
         (Single, None, True),
-        pytest.param(Single, 1, True, marks=pytest.mark.slow),
-        pytest.param(Plain, None, False, marks=pytest.mark.slow),
+        (Single, 1, True),
+        (Plain, None, False),
     ],
 )
 def test_the_first_operation_after_a_restart_works(splitbrain, system, processes, keeps_session):
@@ -92,7 +92,6 @@ def test_clients_reconnect_across_finish(splitbrain):
         assert second.read("k").result == 3
 
 
-@pytest.mark.slow
 def test_healing_raises_until_the_daemon_is_repaired(splitbrain):
     with splitbrain.start(system=Single, rate=30) as cluster:
         with cluster.stop("n1") as down:
@@ -122,7 +121,6 @@ class Sealed(System):
         return [DaemonSpec(name="sealed", argv=argv, data_dirs=data_dirs, ready_port=PORT)]
 
 
-@pytest.mark.slow
 def test_a_node_with_damaged_files_may_refuse_to_start(splitbrain):
     with splitbrain.start(system=Sealed, workload="none") as cluster:
         cluster.corruption("n2").heal()
@@ -134,7 +132,6 @@ def test_a_node_with_damaged_files_may_refuse_to_start(splitbrain):
             cluster.run("n1", "rm /var/lib/sealed/seal")
 
 
-@pytest.mark.slow
 def test_a_client_that_stays_is_not_served_by_the_primary(splitbrain):
     with splitbrain.start(system="redis", nodes=3, load=False) as cluster:
         replica = cluster.others(cluster.leader())[0]

@@ -31,7 +31,7 @@ BUGS = [bug.name for bug in catalog.bugs() if bug.system == "membership"]
         "kill",
         "pause",
         "packets",
-        pytest.param("partition,kill", marks=pytest.mark.slow),
+        pytest.param("partition,kill", marks=pytest.mark.thorough),
     ],
 )
 def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
@@ -43,10 +43,8 @@ def test_correct_members_are_valid_under_faults(nemeses: str) -> None:
 
 
 @pytest.mark.thorough
-# CI finds each bug in tests/gate/test_directed_schedules.py.
-@pytest.mark.parametrize(
-    "name", [*BUGS[:2], *(pytest.param(name, marks=pytest.mark.slow) for name in BUGS[2:])]
-)
+@pytest.mark.slow("CI has each bug and its control with another seed", but=BUGS[:2])
+@pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_found_and_only_where_it_is_planted(name: str) -> None:
     bug = catalog.bug(name)
     plan = catalog.plan_of_bug(bug, seed=1, cluster="sim")

@@ -136,7 +136,7 @@ def test_no_acknowledged_write_of_a_strict_quorum_is_lost_with_disk_faults_too()
     assert any(record["event"] == "compacted" for record in records)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same runs with fewer seeds are in CI")
 @pytest.mark.parametrize("promise", ["regular", "strong"])
 def test_no_acknowledged_write_of_a_strict_quorum_is_lost_at_length(promise: str) -> None:
     for seed in range(10, 22):
@@ -145,13 +145,7 @@ def test_no_acknowledged_write_of_a_strict_quorum_is_lost_at_length(promise: str
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    "workload",
-    [
-        "quorum-register",
-        *(pytest.param(name, marks=pytest.mark.slow) for name in ("cart", "causal-chains")),
-    ],
-)
+@pytest.mark.parametrize("workload", ["quorum-register", "cart", "causal-chains"])
 def test_the_store_is_valid_with_the_membership_option(workload: str) -> None:
     clean(workload=workload, options={"membership": True})
 

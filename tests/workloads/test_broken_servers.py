@@ -56,13 +56,13 @@ def test_on_one_node(workload: str):
     require_told_apart(workload, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", SIMULATED)
 def test_on_three_nodes(workload: str):
     require_told_apart(workload, 3)
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", sorted(DATA_TYPES.keys() - {"watch"}))
 def test_the_mistake_needs_concurrency(workload: str):
     """The workload `watch` is left out, since it cannot run with one client."""
@@ -78,7 +78,7 @@ rmdir reserved
 """
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has the same race on one node", but=["1"])
 @pytest.mark.embedded
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_commands_that_race(nodes: int, tmp_path: Path):

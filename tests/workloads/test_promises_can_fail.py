@@ -33,15 +33,6 @@ WITHOUT_EFFECT = {
     "mutex": {"stops-replicating", "invents-values"},
 }
 """The defects that change no answer of a workload."""
-IN_CI = {
-    ("register", "linearizable-writes"),
-    ("causal-chains", "causal"),
-    ("list-append", "read-uncommitted"),
-    ("long-fork", "snapshot-isolation"),
-    ("monotonic", "session"),
-    ("accounts", None),
-    ("watch", None),
-}
 
 
 def list_levels(name: str) -> list[str | None]:
@@ -52,13 +43,6 @@ def list_levels(name: str) -> list[str | None]:
     levels = LEVELS_OF_CHECKERS.get(name, get_args(level_type))
     assert levels
     return list(levels)
-
-
-def list_rows():
-    for workload in DATA_TYPES:
-        for level in list_levels(workload):
-            mark = pytest.mark.thorough if (workload, level) in IN_CI else pytest.mark.slow
-            yield pytest.param(workload, level, marks=mark)
 
 
 def run(workload: str, level: str | None, defect: str, weakness: str = "") -> RunResult:
@@ -92,7 +76,10 @@ def describe_verdict(result: RunResult) -> str:
     return str(result.status)
 
 
-@pytest.mark.parametrize(("workload", "level"), list(list_rows()))
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("workload", "level"), [(name, level) for name in DATA_TYPES for level in list_levels(name)]
+)
 def test_only_the_correct_store_is_valid(workload, level):
     defects = DEFECTS.keys() - WITHOUT_EFFECT.get(workload, set())
     expected = {"none": "valid", **dict.fromkeys(sorted(defects), "invalid")}

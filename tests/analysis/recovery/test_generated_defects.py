@@ -89,7 +89,7 @@ def test_conflicts_hide_no_node_that_never_writes_again(tail_s):
     assert simulate(case.plan()).status is not Status.VALID
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has lasting defects, and names that change no verdict, on drawn stores")
 def test_no_built_in_name_excuses_a_dead_node():
     defect = Defect(symptom="error", node="n1")
     for name in GREETINGS:

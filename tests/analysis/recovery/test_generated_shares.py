@@ -83,7 +83,9 @@ def test_the_report_says_if_only_new_clients_succeed(share, tail_s, fault):
         assert ("new clients succeeded at once" in Checked(run).explanation) == is_said
 
 
-@pytest.mark.slow
+@pytest.mark.slow(
+    "CI has this after a kill, and drawn stores that stay partly broken", but=["kill"]
+)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_tenth_of_the_writes_at_one_node_is_found_after_each_kind_of_fault(fault):
     defect = Defect(symptom="error", kind="write", node="n2")

@@ -34,7 +34,6 @@ int main(void) { for (write(1, "ready\\n", 6);; usleep(1000)) eval(); }
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
 def test_a_run_measures_the_packages_that_its_system_names(tmp_path):
     (tmp_path / "deps/lua").mkdir(parents=True)
     (tmp_path / "deps/lua/lua.c").write_text("void eval(void) {}")

@@ -193,7 +193,10 @@ def test_separate_debug_information_is_used_only_if_it_is_of_this_build(tmp_path
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("mode", ["exe", pytest.param("pie", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "mode",
+    ["exe", pytest.param("pie", marks=pytest.mark.slow("CI has the same program without PIE"))],
+)
 def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repository, mode):
     go, whole = find_go(), tmp_path / "whole"
     command = [go, "build", "-buildvcs=false", f"-buildmode={mode}", "-o", whole]

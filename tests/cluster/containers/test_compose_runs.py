@@ -115,6 +115,7 @@ def test_a_database_without_rights_survives_faults(engine, splitbrain):
     assert remains(engine) == {}
 
 
+@pytest.mark.slow("CI has steps on embedded hosts, and faults on containers")
 @pytest.mark.containers("docker")
 def test_a_test_takes_its_steps(engine):
     arguments = write_portable_test(Path(), "etcd", FILE)
@@ -135,6 +136,7 @@ volumes: {data: {}}
 """
 
 
+@pytest.mark.slow("CI has hunts on other clusters, and a run on containers")
 @pytest.mark.containers("docker")
 @pytest.mark.timeout(900)
 def test_a_hunt_reports_its_finding_and_leaves_nothing(engine):
@@ -144,6 +146,7 @@ def test_a_hunt_reports_its_finding_and_leaves_nothing(engine):
     assert remains(engine) == {}
 
 
+@pytest.mark.slow("CI holds and enters embedded hosts")
 def test_held_containers_are_entered_and_their_volumes_kept(engine, splitbrain):
     Path(FILE).write_text(ONE_WITH_A_VOLUME)
     shutil.copy(Path(__file__).parents[2] / "testdata/plugins/never_valid.py", "never.py")
@@ -158,6 +161,7 @@ def test_held_containers_are_entered_and_their_volumes_kept(engine, splitbrain):
     assert remains(engine) == {}
 
 
+@pytest.mark.slow("CI has runs on containers; this needs one that gets another hardware address")
 def test_containers_are_reached_once_they_run_again(engine, splitbrain):
     """A container that was killed comes back with another hardware address."""
     Path(FILE).unlink()
@@ -172,6 +176,7 @@ def test_containers_are_reached_once_they_run_again(engine, splitbrain):
     assert active(run, "kill")
 
 
+@pytest.mark.slow("CI has runs on containers, with a file of its own")
 def test_the_example_runs_as_it_is_written(engine, splitbrain):
     Path(FILE).unlink()
     engine.run("splitbrain", "new", "compose")
@@ -180,6 +185,7 @@ def test_the_example_runs_as_it_is_written(engine, splitbrain):
     assert run["checkers"]["stats"]["stats"]["outcomes"]["ok"] > 100
 
 
+@pytest.mark.slow("CI has known protocols on embedded hosts, and runs on containers")
 def test_roles_and_a_known_protocol_need_no_python(splitbrain):
     server = "redis-server --port 7000 --requirepass secret --masterauth secret"
     services = {
@@ -196,6 +202,7 @@ def test_roles_and_a_known_protocol_need_no_python(splitbrain):
     assert {fault["target"]["role"] for fault in faults} == {"replica"}
 
 
+@pytest.mark.slow("CI attaches to services on hosts, and has runs on containers")
 def test_containers_that_run_already_stay(engine, splitbrain):
     engine.run(*COMPOSE, "up", "--detach")
     try:
@@ -279,6 +286,7 @@ def write_commands(folder: str, **scripts: str) -> str:
     return folder
 
 
+@pytest.mark.slow("CI has runs on containers, with a plainer file")
 @pytest.mark.containers("docker")
 @pytest.mark.usefixtures("_health_checks")
 def test_a_file_as_people_write_them(engine, splitbrain):
@@ -309,6 +317,7 @@ def test_a_file_as_people_write_them(engine, splitbrain):
     assert remains(engine) == {}
 
 
+@pytest.mark.slow("CI attaches to services on hosts, and has runs on containers")
 @pytest.mark.containers("docker")
 @pytest.mark.usefixtures("_health_checks")
 def test_a_project_of_another_name_is_attached_to(engine, splitbrain):
@@ -339,6 +348,7 @@ def test_a_project_of_another_name_is_attached_to(engine, splitbrain):
         engine.run(*compose, "down", "--timeout", "0", "--remove-orphans")
 
 
+@pytest.mark.slow("CI starts containers; this is the message for a job that fails")
 @pytest.mark.containers("docker")
 def test_a_failed_job_ends_the_run_with_its_log(engine):
     job = {"image": "redis:7", "entrypoint": ["sh", "-c", "sleep 2; echo no such table; exit 3"]}
@@ -354,6 +364,7 @@ def test_a_failed_job_ends_the_run_with_its_log(engine):
     assert remains(engine) == {}
 
 
+@pytest.mark.slow("CI has assertions and commands on embedded hosts")
 def test_containers_assert_and_their_commands_may_die_with_them(engine, splitbrain):
     record = {"antithesis_assert": {"assert_type": "always", "message": "m", "condition": False}}
     Path("record").write_text(f"{json.dumps(record)}\n")
@@ -397,6 +408,7 @@ assert engine.logs(engine.inspect(name), 0, [(1.0, b"a "), (time.time(), b"z")])
 """
 
 
+@pytest.mark.slow("the runs on containers in CI call both engines")
 @pytest.mark.containers("podman", "docker")
 def test_calls_of_the_engine(engine):
     script = ("--entrypoint", "sh", "redis:7", "-c", "echo hi; exec sleep 1000")

@@ -19,6 +19,7 @@ SERVICES = {
 }
 
 
+@pytest.mark.slow("it tests the engine of our tests, which the runs on containers in CI use")
 def test_containers_find_each_other_by_name(engine: ContainerEngine, tmp_path: Path) -> None:
     file = tmp_path / "compose.yaml"
     file.write_text(json.dumps(SERVICES))
@@ -32,6 +33,7 @@ def test_containers_find_each_other_by_name(engine: ContainerEngine, tmp_path: P
     assert not engine.run("podman", "ps", "--all", "--quiet")
 
 
+@pytest.mark.slow("it tests the engine of our tests, which the runs on containers in CI use")
 def test_others_learn_the_hardware_address_of_a_restarted_container(engine, tmp_path) -> None:
     address = "10.201.5.10"
     services = {name: dict(service) for name, service in SERVICES["services"].items()}
@@ -67,6 +69,7 @@ def test_others_learn_the_hardware_address_of_a_restarted_container(engine, tmp_
         engine.run(*compose, "down", "--timeout", "0")
 
 
+@pytest.mark.slow("it tests the engine of our tests, which the runs on containers in CI use")
 def test_everything_ends_with_the_process_that_started_the_engine() -> None:
     program = Path(__file__).with_name("container_engine.py")
     command = "readlink /proc/self/ns/pid; exec sleep infinity"

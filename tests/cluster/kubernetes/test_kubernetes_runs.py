@@ -186,6 +186,7 @@ def test_every_fault_once(etcd):
         assert after
 
 
+@pytest.mark.slow("CI has steps on embedded hosts, and each fault once on pods")
 def test_a_test_takes_its_steps(etcd):
     arguments = write_portable_test(Path(), "etcd", ETCD)
     for _ in range(2):  # the second one must not see the key of the first
@@ -194,6 +195,7 @@ def test_a_test_takes_its_steps(etcd):
     assert etcd.left() == set()
 
 
+@pytest.mark.slow("CI has each of these faults once on the same pods")
 def test_etcd_is_valid_under_random_faults_of_all_kinds(etcd):
     etcd.cluster.environment["SPLITBRAIN_SKIP_BACKOFF"] = "1"
     try:
@@ -204,17 +206,20 @@ def test_etcd_is_valid_under_random_faults_of_all_kinds(etcd):
     assert etcd.left() == set()
 
 
+@pytest.mark.slow("CI has hunts on other clusters, and a run on pods")
 def test_a_hunt_reports_its_finding_and_leaves_nothing(etcd):
     assert_found(etcd.splitbrain("hunt", "--system=etcd", "--yes", *short_hunt(), status=1))
     etcd.await_nothing_left()
 
 
+@pytest.mark.slow("CI has the same finding on embedded hosts")
 def test_serializable_reads_are_stale(etcd):
     stale = ("--option=serializable=true", "--parameter=consistency=linearizable")
     result = etcd.test(*stale, "--nemesis=partition", "--time-limit=15", status=1)
     assert "stale-read" in json.dumps(result["checkers"]["linearizable"])
 
 
+@pytest.mark.slow("CI pauses a pod, without waiting for its probe")
 def test_a_liveness_probe_ends_a_pause(etcd):
     result = etcd.test("--time-limit=55", "--rate=20", *schedule(fault("pause", "etcd-0", 1, 600)))
     (pause,) = faults_of(result)
@@ -223,6 +228,7 @@ def test_a_liveness_probe_ends_a_pause(etcd):
     assert pause["end_s"] is not None
 
 
+@pytest.mark.slow("CI has an eviction that no budget refuses")
 def test_a_disruption_budget_refuses_evictions(etcd):
     etcd.kubectl("create", "pdb", "all", "--selector=app=etcd", "--min-available=3")
     try:
@@ -253,6 +259,7 @@ def test_it_asks_first_and_doctor_checks_rights_and_image(etcd):
     assert etcd.left() == set()
 
 
+@pytest.mark.slow("CI has killed controllers on hosts and containers, and heals pods in a run")
 def test_nothing_is_left_after_the_controller_is_killed(etcd):
     run = etcd.start_lasting_faults()
     assert "another run is testing this pod" in etcd.splitbrain("cleanup")
@@ -261,6 +268,7 @@ def test_nothing_is_left_after_the_controller_is_killed(etcd):
     assert etcd.cluster.run("pgrep", "-a", "kubectl", status=1) == ""
 
 
+@pytest.mark.slow("CI has killed controllers on hosts and containers, and heals pods in a run")
 def test_nothing_is_left_after_the_fault_pods_are_killed(etcd):
     run = etcd.start_lasting_faults()
     etcd.signal_fault_pods("KILL")
@@ -271,6 +279,7 @@ def test_nothing_is_left_after_the_fault_pods_are_killed(etcd):
     etcd.await_nothing_left()
 
 
+@pytest.mark.slow("CI has rules that expire on hosts, and heals pods in a run")
 def test_rules_expire_and_cleanup_heals_if_no_fault_pod_comes_back(etcd):
     run = etcd.start_lasting_faults()
     etcd.kubectl("wait", "pod/etcd-0", "--for=condition=Ready=false", f"--timeout={LIMIT_S}s")
@@ -286,6 +295,7 @@ def test_rules_expire_and_cleanup_heals_if_no_fault_pod_comes_back(etcd):
     etcd.await_nothing_left()
 
 
+@pytest.mark.slow("CI has a partition of pods with etcd")
 def test_redis_of_a_manifest_fails_over_and_loses_writes(kubernetes):
     cut = schedule(fault("partition", "redis-0", 3, 15))
     output = kubernetes.run(
@@ -308,6 +318,7 @@ def test_manifests_that_would_leave_their_namespace_are_refused(kubernetes):
         assert said in kubernetes.run("splitbrain", *words, status=254)
 
 
+@pytest.mark.slow("CI has a partition between the pods themselves")
 def test_a_partition_holds_for_services_and_for_a_new_pod(kubernetes):
     output = kubernetes.run("env", "SPLITBRAIN_YES=1", "python", str(HERE / "cut_greeters.py"))
     found = json.loads(output.splitlines()[-1])

@@ -34,6 +34,7 @@ def _run(store: Path, seed: int, *faults: Fault) -> RunResult:
     return result
 
 
+@pytest.mark.slow("CI compares runs up to their branch, and repeats one of them")
 @pytest.mark.replay
 @pytest.mark.timeout(1800)
 def test_equal_seeds_give_equal_runs_here_and_elsewhere(tmp_path, monkeypatch):
@@ -64,6 +65,7 @@ def _travels(run: RunResult, folder: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert "so far it is the same run" in inside.stderr
 
 
+@pytest.mark.slow("CI has hunts on other clusters, and runs in the emulator")
 @pytest.mark.replay
 @pytest.mark.timeout(1200)
 def test_a_hunt_reports_its_finding(tmp_path, monkeypatch):

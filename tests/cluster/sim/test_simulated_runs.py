@@ -102,12 +102,21 @@ def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
     [
         "stale-read",
         *(
-            pytest.param(name, marks=pytest.mark.slow)
+            pytest.param(name, marks=pytest.mark.slow("CI finds each bug with one seed"))
             for name in ("forgotten-vote", "unverified-commit")
         ),
     ],
 )
-@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in (2, 3))])
+@pytest.mark.parametrize(
+    "seed",
+    [
+        1,
+        *(
+            pytest.param(n, marks=pytest.mark.slow("CI finds each bug with one seed"))
+            for n in (2, 3)
+        ),
+    ],
+)
 def test_directed_schedule_finds_its_planted_bug(name: str, seed: int) -> None:
     bug = catalog.bug(name)
     result = simulate(catalog.plan_of_bug(bug, seed=seed, cluster="sim"))

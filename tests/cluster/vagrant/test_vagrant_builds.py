@@ -19,7 +19,6 @@ from splitbrain.system_under_test.schedules import fault, schedule
 
 pytestmark = [
     pytest.mark.vagrant,
-    pytest.mark.slow,
     pytest.mark.timeout(3600),
     pytest.mark.skipif(
         os.geteuid() != 0 or platform.machine() != "x86_64", reason="needs root on x86-64"
@@ -74,11 +73,13 @@ def arm_box(tmp_path_factory):
         Fleet(settings).destroy()
 
 
+@pytest.mark.slow("CI builds the box with apt, and boots it")
 def test_box_built_without_apt_boots(built_without_apt, tmp_path):
     box = built_without_apt / "some-virtualbox.box"
     assert box_machines.run_in_box(box, "x86_64", tmp_path, HEALTH) == "x86_64\n0\n"
 
 
+@pytest.mark.slow("CI builds the box with apt, and boots it")
 @pytest.mark.parametrize("name", ["docker", "podman"])
 def test_box_built_in_a_container_by_an_ordinary_user_boots(name, image, tmp_path):
     """Podman is rootless. Docker's daemon is root, as that of Docker Desktop is."""
@@ -95,11 +96,13 @@ def test_box_built_in_a_container_by_an_ordinary_user_boots(name, image, tmp_pat
     assert box_machines.run_in_box(box, "x86_64", tmp_path, HEALTH) == "x86_64\n0\n"
 
 
+@pytest.mark.slow("CI has the box and its runs on x86-64; ARM can only be emulated")
 def test_arm_disk_boots_from_efi_on_hardware_like_that_of_virtualbox(arm_box, tmp_path):
     command = f"test -d /sys/firmware/efi && {HEALTH}"
     assert box_machines.run_in_box(arm_box, "aarch64", tmp_path, command) == "aarch64\n0\n"
 
 
+@pytest.mark.slow("CI has the box and its runs on x86-64; ARM can only be emulated")
 def test_raft_on_arm_is_valid_under_faults(arm_box, tmp_path):
     runner = Runner(cluster="vagrant", store=tmp_path, seed=1)
     run = runner.run(system="raft", schedule=FAULTS, nodes=3, time_limit_s=130)
@@ -108,6 +111,7 @@ def test_raft_on_arm_is_valid_under_faults(arm_box, tmp_path):
     assert {life.id for life in lives if life.took_hold} == {"cut", "future", "crash"}
 
 
+@pytest.mark.slow("CI has the box and its runs on x86-64; ARM can only be emulated")
 def test_arm_machines_say_which_faults_they_lack(arm_box):
     cluster = Vagrant(node_count=1)
     with cluster.entered():

@@ -40,6 +40,7 @@ def test_one_clock_jumps_for_every_program_and_comes_back(three: Vagrant) -> Non
     assert synchronises(three, "n1")
 
 
+@pytest.mark.slow("CI has a clock that jumps on these machines, and all shapes on embedded hosts")
 def test_layers_add_up_and_leave_one_by_one(three: Vagrant) -> None:
     assert three.clocks is not None
     three.clocks.skew("first", {"n2": Skew(offset_ns=-1000 * S)})
@@ -51,6 +52,7 @@ def test_layers_add_up_and_leave_one_by_one(three: Vagrant) -> None:
     assert abs(three.clocks.sample("n2")[0]) < NEAR_NS
 
 
+@pytest.mark.slow("CI has a clock that jumps on these machines, and all shapes on embedded hosts")
 @pytest.mark.parametrize("rate_ppb", [50_000_000, -400_000_000])
 def test_a_clock_runs_fast_or_slow_by_the_kernel_or_by_steps(three: Vagrant, rate_ppb: int) -> None:
     assert three.clocks is not None
@@ -65,6 +67,7 @@ def test_a_clock_runs_fast_or_slow_by_the_kernel_or_by_steps(three: Vagrant, rat
     assert abs(three.clocks.sample("n3")[0]) < NEAR_NS
 
 
+@pytest.mark.slow("CI has a clock that jumps on these machines, and all shapes on embedded hosts")
 def test_a_strobing_clock_comes_and_goes(three: Vagrant) -> None:
     assert three.clocks is not None
     three.clocks.skew("strobe", {"n1": Skew(offset_ns=100 * S, strobe_ns=S)})
@@ -77,6 +80,7 @@ def test_a_strobing_clock_comes_and_goes(three: Vagrant) -> None:
     assert abs(three.clocks.sample("n1")[0]) < NEAR_NS
 
 
+@pytest.mark.slow("CI has a clock that jumps on these machines, and power cuts on embedded hosts")
 def test_clock_fault_survives_a_power_loss(three: Vagrant) -> None:
     assert three.clocks is not None
     assert three.hosts is not None

@@ -66,6 +66,7 @@ def test_machines_whose_controller_is_killed_heal_themselves(
         patiently(lambda: apart_s() < 10, "the clock is right")
 
 
+@pytest.mark.slow("in CI, several runs follow each other on the same machines")
 def test_the_next_run_starts_clean(fleet: Fleet) -> None:
     for turn in range(2):
         cluster = Vagrant(node_count=2)
@@ -82,6 +83,7 @@ def test_the_next_run_starts_clean(fleet: Fleet) -> None:
                 cluster.down()
 
 
+@pytest.mark.slow("CI destroys its machines with the README's command")
 def test_nothing_is_left_of_machines_that_are_removed(state_folder: Path, tmp_path: Path) -> None:
     folder = tmp_path / "other"
     environment = {**os.environ, "SPLITBRAIN_VAGRANT_STATE": str(folder)}

@@ -101,6 +101,7 @@ def test_a_hunt_finds_the_bug_of_the_provisioned_service(project):
     assert faults_that_took_hold(project.folder / "store") == {"isolate"}
 
 
+@pytest.mark.slow("CI has a hunt on this example's machines, and a suite on ours")
 def test_the_suite_passes_twice_on_the_same_machines(project):
     vagrantfile = (project.folder / "Vagrantfile").read_bytes()
     assert "3 passed" in project.run("pytest").stdout
@@ -112,6 +113,7 @@ def test_the_suite_passes_twice_on_the_same_machines(project):
     assert faults_that_took_hold(project.folder / "store") == {"isolate", "kill", "power"}
 
 
+@pytest.mark.slow("CI shows on hosts that only a daemon's own files are damaged and removed")
 def test_a_hunt_with_every_fault_spares_a_neighbour(project):
     project.run(*VAGRANT, "up")
     for machine in MACHINES:

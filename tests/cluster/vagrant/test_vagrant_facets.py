@@ -21,6 +21,7 @@ def round_trip_ms(cluster: Vagrant, node: str, peer: str) -> float:
     return float(found[1])
 
 
+@pytest.mark.slow("CI has the same fault, by the same agent, on embedded hosts")
 def test_delay_to_one_peer_ends_when_healed(three: Vagrant) -> None:
     assert three.network is not None
     assert three.network.cannot_shape() is None
@@ -31,6 +32,7 @@ def test_delay_to_one_peer_ends_when_healed(three: Vagrant) -> None:
     assert round_trip_ms(three, "n1", "n2") < 290
 
 
+@pytest.mark.slow("CI has the same fault, by the same agent, on embedded hosts")
 def test_a_full_disk_is_one_daemons_trouble(three: Vagrant) -> None:
     assert three.disks is not None
     assert three.disks.cannot_fail() is None
@@ -46,10 +48,12 @@ def test_a_full_disk_is_one_daemons_trouble(three: Vagrant) -> None:
     assert three.host("n2").run(write, check=False).exit_status == 0
 
 
+@pytest.mark.slow("CI has the same fault, by the same agent, on embedded hosts")
 def test_threads_are_paused_at_a_line(three: Vagrant, tmp_path: Path) -> None:
     require_pauses_at_its_race(three, tmp_path)
 
 
+@pytest.mark.slow("CI pauses a daemon in its run on these machines")
 def test_daemons_are_paused_and_go_on(three: Vagrant) -> None:
     sleeper = DaemonSpec(name="sleeper", argv=("/bin/sleep", "10000"))
     three.start({"n1": [sleeper], "n3": [sleeper]})

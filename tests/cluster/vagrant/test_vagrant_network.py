@@ -43,6 +43,7 @@ def received(cluster: Vagrant) -> int:
     return int(done.stdout.split()[0]) if done.exit_status == 0 else 0
 
 
+@pytest.mark.slow("CI has partitions in its runs on these machines")
 def test_an_open_connection_stalls_and_goes_on_as_the_same(
     three: Vagrant, patiently: Callable[..., None]
 ) -> None:
@@ -68,6 +69,7 @@ def test_an_open_connection_stalls_and_goes_on_as_the_same(
     assert three.host("n2").run(("test", "-e", "/run/ended"), check=False).exit_status == 1
 
 
+@pytest.mark.slow("CI has partitions on these machines, and power cuts on embedded hosts")
 def test_cuts_outlast_a_power_cut(three: Vagrant) -> None:
     assert three.network is not None
     assert three.hosts is not None

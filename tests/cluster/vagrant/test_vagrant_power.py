@@ -23,6 +23,7 @@ print(os.fstat(target).st_size)
 """
 
 
+@pytest.mark.slow("CI has power cuts and reboots on embedded hosts, though not by libvirt")
 def test_exactly_the_unsynced_tail_is_lost(three: Vagrant) -> None:
     assert three.hosts is not None
     assert three.hosts.cannot_cut_power() is None
@@ -42,6 +43,7 @@ def test_exactly_the_unsynced_tail_is_lost(three: Vagrant) -> None:
     assert "n3" not in proof
 
 
+@pytest.mark.slow("CI has power cuts and reboots on embedded hosts, though not by libvirt")
 def test_a_reboot_keeps_what_was_written_and_starts_the_daemons(three: Vagrant) -> None:
     assert three.hosts is not None
     daemon = DaemonSpec(name="sleeper", argv=("/bin/sleep", "100000"))

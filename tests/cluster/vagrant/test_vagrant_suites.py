@@ -29,12 +29,14 @@ def test_nodes_know_only_the_current_addresses_of_redis(splitbrain):
 """
 
 
+@pytest.mark.slow("CI has the README's suite on these machines, and steps on embedded hosts")
 def test_a_test_takes_its_steps_and_reaches_a_node(fleet, tmp_path):
     command = (sys.executable, *write_portable_test(tmp_path, "raft", "vagrant"))
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "1 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.slow("CI has the README's suite on these machines, and drivers on embedded hosts")
 def test_the_example_with_its_own_driver_passes(fleet, repository, tmp_path):
     shutil.copytree(repository / "examples/own_driver", tmp_path, dirs_exist_ok=True)
     command = (sys.executable, "-m", "pytest", "--cluster", "vagrant")
@@ -42,6 +44,7 @@ def test_the_example_with_its_own_driver_passes(fleet, repository, tmp_path):
     assert "1 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.slow("CI has the README's suite on these machines, and drivers on embedded hosts")
 def test_a_driver_follows_a_failover(fleet, repository, tmp_path):
     shutil.copytree(repository / "examples/failover", tmp_path, dirs_exist_ok=True)
     (tmp_path / "test_later.py").write_text(LATER_TEST)
@@ -50,6 +53,7 @@ def test_a_driver_follows_a_failover(fleet, repository, tmp_path):
     assert "3 passed" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.slow("CI has the README's suite on these machines, and steps on embedded hosts")
 def test_the_suites_pass(fleet, repository):
     command = (sys.executable, "-m", "pytest", "-q", "--cluster", "vagrant")
     cases = [f"system_under_test/suites/test_reference_systems.py::{case}" for case in CASES]

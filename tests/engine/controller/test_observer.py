@@ -134,6 +134,7 @@ def test_lasting_hosts_forget_old_guesses_and_need_a_declaration_for_disk_faults
 
 
 @pytest.mark.embedded
+@pytest.mark.node_python
 def test_the_hub_and_the_data_are_found_and_faults_act_on_them() -> None:
     cluster = Embedded(node_count=2)
     with cluster.entered():

@@ -215,7 +215,7 @@ def test_an_outage_counts_only_the_operations_of_the_time_that_it_names():
     assert int(claim[2]) == (starts_s < int(claim[1])).sum() < len(starts_s)
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI checks the accounts of fewer runs with the same oracle")
 @pytest.mark.timeout(1800)
 def test_the_accounts_of_200_failing_runs_are_true():
     """Each planted bug is tried under random faults, and again for as long as these show it."""

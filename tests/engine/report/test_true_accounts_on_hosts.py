@@ -17,7 +17,7 @@ from splitbrain.engine.report.explanation.what_happened import what_happened
 from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 DIARY = Path(__file__).parents[2] / "testdata" / "plugins" / "diary.py"
 
@@ -106,6 +106,7 @@ def test_a_server_that_logs_every_step(tmp_path):
         assert from_s <= seconds(evidence, float(line.rpartition("=")[2])) <= until_s, line
 
 
+@pytest.mark.slow("CI checks the accounts of simulated runs, and of one server on hosts")
 def test_etcd_elects_between_the_probes(tmp_path):
     evidence = killed("etcd", "leader", tmp_path, node_count=3).evidence
     assert "(leader) was killed" in checked(evidence, whole_run(evidence), "restarting")
@@ -113,6 +114,7 @@ def test_etcd_elects_between_the_probes(tmp_path):
     assert "began to report" in checked(evidence, by_probes, "restarting")
 
 
+@pytest.mark.slow("CI checks the accounts of simulated runs, and of one server on hosts")
 def test_a_lone_postgresql_is_no_leader(tmp_path):
     evidence = killed("postgres", "all", tmp_path, node_count=1).evidence
     text = checked(evidence, whole_run(evidence), "starting PostgreSQL")

@@ -71,7 +71,14 @@ def copy_without(run: Path, target: Path, *removed: str) -> Path:
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "name",
-    [pytest.param(name, marks=[pytest.mark.slow] * (name not in IN_CI)) for name in PLANS],
+    [
+        pytest.param(
+            name,
+            marks=[pytest.mark.slow("CI removes the files of three other runs")]
+            * (name not in IN_CI),
+        )
+        for name in PLANS
+    ],
 )
 def test_removing_a_file_never_makes_the_verdict_better(
     stored: Callable[[str], RunResult], tmp_path: Path, name: str

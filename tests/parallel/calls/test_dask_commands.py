@@ -86,7 +86,7 @@ def test_seeds_come_out_as_on_this_machine_and_failures_are_stored_here(
     assert reported(again)[0]["checkers"]["own"]["verdict"] == "invalid"
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has seeds on Dask, and hunts with local workers")
 def test_a_hunt_stores_here_what_it_finds_there(cluster: Programs, project: Path) -> None:
     bug = "--system raft --option 'bugs=[\"early-apply\"]' --workload register --nemesis kill"
     words = f"hunt {bug} --nodes 3 --time-limit 3 --seed 1 --fail-fast --for 4m --json"
@@ -99,7 +99,7 @@ def test_a_hunt_stores_here_what_it_finds_there(cluster: Programs, project: Path
     assert list((project / "store" / "known").glob("raft-register-*.json"))
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI has seeds on Dask, and the gate with local workers")
 def test_the_gate_deals_its_runs_to_a_cluster(cluster: Programs, project: Path) -> None:
     words = "-m splitbrain.gate --embedded 0 --only stale-read --bugs 3 --drawn 0 --partly embedded"
     command = [PYTHON, *words.split(), "--dask", cluster.address]

@@ -26,8 +26,18 @@ GATE = (
     [
         pytest.param(CAMPAIGN, signal.SIGTERM, id="campaign-SIGTERM"),
         pytest.param(CAMPAIGN, signal.SIGKILL, id="campaign-SIGKILL"),
-        pytest.param(GATE, signal.SIGTERM, id="gate-SIGTERM", marks=pytest.mark.slow),
-        pytest.param(GATE, signal.SIGKILL, id="gate-SIGKILL", marks=pytest.mark.slow),
+        pytest.param(
+            GATE,
+            signal.SIGTERM,
+            id="gate-SIGTERM",
+            marks=pytest.mark.slow("CI signals another program with workers"),
+        ),
+        pytest.param(
+            GATE,
+            signal.SIGKILL,
+            id="gate-SIGKILL",
+            marks=pytest.mark.slow("CI signals another program with workers"),
+        ),
     ],
 )
 def test_no_worker_outlives_its_program(

@@ -28,7 +28,14 @@ os.execvp("cat", ["cat", *sys.argv[2:]])
 @pytest.mark.embedded
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    "command", ["hunt", pytest.param("run --test-count 5", marks=pytest.mark.slow)]
+    "command",
+    [
+        "hunt",
+        pytest.param(
+            "run --test-count 5",
+            marks=pytest.mark.slow("CI interrupts a hunt with the same workers"),
+        ),
+    ],
 )
 def test_ctrl_c_ends_all_clusters_and_reports(tmp_path, command):
     words = f"-m splitbrain {command} {SMALL} --workers 2 --time-limit 1000".split()

@@ -113,7 +113,7 @@ def test_campaign_prints_one_json_object_per_run(tmp_path: Path) -> None:
     assert sorted(row["seed"] for row in rows) == [5, 6, 7]
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_each_object_has_the_path_of_its_stored_run(tmp_path: Path) -> None:
     words = shlex.split("--bug stale-read --cluster sim --rate 60 --time-limit 4 --seed 1 --json")
     done = run_cli("run", *words, "--test-count", "6", "--store", str(tmp_path))

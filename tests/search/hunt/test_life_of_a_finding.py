@@ -26,7 +26,6 @@ from splitbrain.engine.store.needs_file import read_needs
 from splitbrain.engine.store.summary_file import read_summary
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.embedded,
     pytest.mark.skipif(disk_reason() is not None, reason=str(disk_reason())),
 ]
@@ -108,6 +107,7 @@ def assert_tells_of_a_cut(report: str, cuts: list[PowerCut]) -> None:
     assert {int(size.replace(",", "")) for size in sizes} <= {cut.bytes_before for cut in cuts}
 
 
+@pytest.mark.slow("CI has the outputs about findings one by one, and replays one on hosts")
 def test_all_outputs_about_a_finding_agree_with_the_journal(tmp_path, monkeypatch, repository):
     monkeypatch.chdir(tmp_path)
     shutil.copy(repository / "tests/testdata/plugins/unsynced.py", ".")

@@ -10,7 +10,7 @@ import pytest
 import splitbrain
 from splitbrain.core.exit_code import INVALID, VALID
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.embedded, pytest.mark.timeout(400)]
 
 TEMPLATES = Path(splitbrain.__file__).parent / "cli/templates"
 FIRST_START = """
@@ -54,6 +54,7 @@ def test_the_finding_of_a_sweep_is_labelled_and_replayed(tmp_path, finding):
     assert (code, "unknown version" in " ".join(output.split())) == (INVALID, True)
 
 
+@pytest.mark.slow("CI has the same hunt up to its replay, and accepts other findings")
 def test_it_is_checked_again_and_accepted(tmp_path, finding):
     code, output = call(tmp_path, f"{HUNT} --for 3m --fail-fast --known --trust")
     assert [it["status"] for it in json.loads(output)["rechecked"]] == ["invalid"]

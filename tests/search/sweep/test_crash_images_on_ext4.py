@@ -19,7 +19,9 @@ pytestmark = [
     ("first", "count"),
     [
         pytest.param(10, 25, marks=pytest.mark.thorough, id="short"),
-        pytest.param(100, 800, marks=pytest.mark.slow, id="long"),
+        pytest.param(
+            100, 800, marks=pytest.mark.slow("CI has the same with fewer calls"), id="long"
+        ),
     ],
 )
 def test_generated_calls_leave_the_modelled_files(tmp_path, first, count):

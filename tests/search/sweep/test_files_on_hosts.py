@@ -8,7 +8,7 @@ from swept_project import Project
 
 from splitbrain.engine.store.sweep_file import Outcome
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 WITH_CLIENT = """
 from swept_notebook import Notebook
@@ -77,6 +77,7 @@ def test_a_crash_in_the_first_start_is_confirmed_stored_and_exported(project):
     assert "the format is unknown" in project.run(find_line("replay", output), 1)
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_a_write_must_survive_the_second_restart(project):
     output = sweep(project, "torn-write", 1, bug="torn-tail")
     assert "torn-write@n1/write/log/1" in list_trials(project, Outcome.FAILED)
@@ -84,6 +85,7 @@ def test_a_write_must_survive_the_second_restart(project):
     assert find_line("proof", output).startswith("only modelled")
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 @pytest.mark.parametrize("promises", [True, False])
 def test_a_power_cut_is_blamed_only_against_a_promise(project, promises):
     selection = "kill@end,data-lost"
@@ -93,6 +95,7 @@ def test_a_power_cut_is_blamed_only_against_a_promise(project, promises):
     assert ("promises no durability" in output) is not promises
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_a_start_at_the_second_attempt_is_no_failure(project):
     output = sweep(project, "kill@n1/write/format/1", 0, bug="second-attempt")
     assert list_trials(project, Outcome.SECOND_ATTEMPT) == ["kill@n1/write/format/1"]
@@ -105,16 +108,19 @@ def test_a_hang_never_passes(project):
     assert list_trials(project, Outcome.FAILED) or "overloaded" in output
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_an_ignored_error_is_found_by_a_rerun(project):
     assert "lost-write" in sweep(project, "io-error@n1/write/log/1", 1, bug="ignores-errors")
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_one_node_crashes_among_live_peers(project):
     project.write(WITH_CLIENT.format(options={}).replace("load=", "nodes=2, load="))
     project.run("pytest --splitbrain-sweep=node-crash@n1/sync/log/1,kill@n1/sync/log/1", 0)
     assert len(list_trials(project, Outcome.SURVIVED)) == 2
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_an_own_driver_checks_the_data_in_its_function(project):
     project.write(WITH_DRIVER.format(check=None))
     assert "only the start was checked" in project.run("pytest --splitbrain-sweep=data-lost", 0)
@@ -124,6 +130,7 @@ def test_an_own_driver_checks_the_data_in_its_function(project):
     assert "1 trial: 1 fails" in project.run(find_line("replay", output), 1)
 
 
+@pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_an_assertion_in_that_function_fails_the_trial(project):
     project.write(WITH_DRIVER.format(check="lambda cluster: pytest.fail('not all there')"))
     output = project.run("pytest --splitbrain-sweep=kill@end", 1)

@@ -11,7 +11,7 @@ from swept_project import Project
 from splitbrain.engine.store.sweep_file import Outcome
 from splitbrain.util.polling import tries
 
-pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+pytestmark = pytest.mark.embedded
 
 
 @pytest.fixture
@@ -19,6 +19,7 @@ def project(tmp_path):
     return Project(tmp_path, "--cluster embedded")  # which saves the start of one process
 
 
+@pytest.mark.slow("CI has the example of a sweep, which finds a lost reply too")
 def test_an_unchanged_test_is_swept_and_its_finding_repeats_and_can_be_accepted(tmp_path):
     project = Project(tmp_path)
     project.write("""
@@ -111,6 +112,7 @@ def test_it(splitbrain):
     assert "crash-in-log: worker on n2" in output
 
 
+@pytest.mark.slow("CI has whole sweeps of tests that are written in the plain style")
 def test_other_styles_of_test_are_swept_by_workers_of_xdist(project):
     project.write("""
 calls = []
@@ -154,6 +156,7 @@ def test_known(cluster):
     assert [*project.read_outcomes("test_unittest").values()] == [Outcome.GAVE_UP]
 
 
+@pytest.mark.slow("CI has whole sweeps of tests that are written in the plain style")
 def test_threads_from_an_import_and_the_tests_own_fault_are_in_each_trial(project):
     project.write("""
 thread = threading.Thread(target=time.sleep, args=[3600], daemon=True)
@@ -196,6 +199,7 @@ def test_simulated(splitbrain):
     assert "unknown: reply-lost@clients/n1/PUSH was not reached" in output
 
 
+@pytest.mark.slow("CI has whole sweeps of tests that are written in the plain style")
 def test_the_time_limit_of_a_test_is_that_of_each_trial(project):
     project.write("""
 @pytest.fixture
@@ -214,6 +218,7 @@ def test_it(cluster):
     assert re.search(r"^Failed: Timeout .*15.*3 of 3 times", output, re.MULTILINE)
 
 
+@pytest.mark.slow("CI has whole sweeps of tests that are written in the plain style")
 def test_a_test_that_needs_the_network_of_its_session_takes_turns(project):
     project.write("""
 NETWORK = os.environ.setdefault("NETWORK", os.readlink("/proc/self/ns/net"))
@@ -228,6 +233,7 @@ def test_it(splitbrain):
     assert [*project.read_outcomes().values()] == [Outcome.GAVE_UP]
 
 
+@pytest.mark.slow("CI has whole sweeps, and interrupts runs and hunts")
 @pytest.mark.parametrize("ending", ["SIGINT", "SIGKILL"])
 def test_an_interrupted_sweep_leaves_no_process(project, ending):
     project.write("""

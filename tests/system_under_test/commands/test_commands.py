@@ -352,7 +352,6 @@ def test_a_daemon_asserts_and_a_foreign_run_needs_trust(capsys):
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
 def test_a_hunt_judges_goals_over_all_runs(capsys):
     lines = (record("rare", False, "sometimes"), record("second", "SEEN", "sometimes"))
     text = "\n".join(lines).replace('"SEEN"', "'$seen'")
@@ -370,7 +369,7 @@ def test_a_hunt_judges_goals_over_all_runs(capsys):
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI has commands that race for one reservation")
 def test_the_double_charge_of_the_manual_is_found_and_repaired(repository, capsys, monkeypatch):
     page = (repository / "docs/extend/commands.md").read_text()
     shutil.copytree(repository / "examples/snippets/payments", "payments")

@@ -185,8 +185,6 @@ UNSUPPORTED = {
         ),
     },
 }
-SLOW = {"cassandra", "galera", "hazelcast", "kafka", "mongodb", "mysql", "rabbitmq"}
-"""These take ten seconds or more to start."""
 WITHOUT_REPLICAS = {"cassandra", "hazelcast", "rabbitmq"}
 """Their replicas are not compared."""
 WITHOUT_LEADER = {"cassandra", "galera", "hazelcast", "rabbitmq"}
@@ -194,12 +192,7 @@ WITHOUT_LEADER = {"cassandra", "galera", "hazelcast", "rabbitmq"}
 there are no queues yet."""
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(name, marks=pytest.mark.slow if name in SLOW else ()) for name in UNSUPPORTED
-    ],
-)
+@pytest.fixture(scope="module", params=UNSUPPORTED)
 def started(request):
     """One node of each database, with its name."""
     with one_node(request.param) as (system, topology):

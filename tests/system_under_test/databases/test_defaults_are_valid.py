@@ -41,6 +41,22 @@ NODES = {"postgres": 2, "patroni": 3}
 """Fewer nodes start sooner, and are enough without faults."""
 
 DEPLOYED = [name for name in missing_driver.SYSTEMS if not name.endswith("-protocol")]
+IN_CI = {
+    "cassandra": "counter",
+    "etcd": "watch",
+    "galera": "bank",
+    "hazelcast": "mutex",
+    "kafka": "log",
+    "mongodb": "cart",
+    "mysql": "deletions",
+    "nats": "set",
+    "patroni": "register",
+    "postgres": "list-append",
+    "rabbitmq": "queue",
+    "redis": "unique-ids",
+    "zookeeper": "leases",
+}
+"""The workload with which CI runs each database."""
 
 
 @pytest.fixture(scope="module")
@@ -139,7 +155,10 @@ def is_repaired_later(result: RunResult) -> bool:
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow(
+    "CI has one workload of each database, and the data types of all",
+    but=[f"{name}-{IN_CI[name]}" for name in DEPLOYED if name in IN_CI],
+)
 @pytest.mark.parametrize(
     ("system", "workload"),
     [(name, item) for name in DEPLOYED for item in distinct_workloads(name)],
@@ -151,7 +170,7 @@ def test_defaults_are_valid(
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI has the default level of these databases, and each level's checker")
 @pytest.mark.parametrize(("system", "level", "workload"), [*by_isolation()])
 def test_every_isolation_level_is_valid(
     system: str, level: str, workload: str, shared: SharedCluster, tmp_path: Path
@@ -164,7 +183,7 @@ def has_commands(system: str) -> bool:
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI has the same run with etcd", but=["etcd"])
 @pytest.mark.parametrize("system", [name for name in DEPLOYED if has_commands(name)])
 def test_every_command_of_administration_is_carried_out(
     system: str, shared: SharedCluster, tmp_path: Path

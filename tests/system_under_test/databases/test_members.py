@@ -104,7 +104,7 @@ def test_members_count_once_their_configuration_is_committed():
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI changes the members of other systems, and checks these commands on stand-ins")
 @pytest.mark.parametrize("system", ["zookeeper", "nats", "mongodb"])
 def test_a_member_leaves_and_returns(system, tmp_path):
     require_packages(catalog.system(system, {}, seed=1))
@@ -126,7 +126,6 @@ def test_a_member_leaves_and_returns(system, tmp_path):
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
 def test_a_member_catches_up_with_an_empty_disk(tmp_path):
     require_packages(catalog.system("zookeeper", {}, seed=1))
     wipe = Fault(id="wipe", kind="wipe", start=At(1.0), duration_s=5.0, target="one-follower")

@@ -13,9 +13,10 @@ from splitbrain.engine.store.run_directory import load_run
 from splitbrain.runs.execute import execute
 from splitbrain.runs.preparation.plan import PlanOptions, make_plan
 
-pytestmark = [pytest.mark.slow, pytest.mark.embedded]
+pytestmark = pytest.mark.embedded
 
 
+@pytest.mark.slow("CI has a valid run of each database, and failovers of Redis and Raft")
 @pytest.mark.parametrize(
     ("system", "workload", "options", "kind", "rejoins"),
     [

@@ -77,7 +77,7 @@ def test_the_mirror_of_condarc_is_used(mirror: str, tmp_path: Path):
     assert MYDB.versions() == ["1.0"]
 
 
-@pytest.mark.slow  # Go compiles its library for ARM
+@pytest.mark.thorough
 def test_go_builds_for_the_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     folder, module = tmp_path / "proxy/example.test/mydb/@v", "module example.test/mydb\n"
     folder.mkdir(parents=True)

@@ -69,7 +69,7 @@ def run_under_faults(system: str, store: Path) -> RunResult:
 
 
 @pytest.mark.embedded
-@pytest.mark.slow
+@pytest.mark.slow("CI has a valid run of each database, and these faults with etcd and Raft")
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("system", DATABASES)
 def test_kill_and_partition(system: str, tmp_path: Path) -> None:

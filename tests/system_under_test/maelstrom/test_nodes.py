@@ -33,7 +33,12 @@ def maelstrom(folder: Path, node: str, options: str) -> subprocess.CompletedProc
 
 
 def slow(*values):
-    return pytest.param(*values, marks=pytest.mark.slow)
+    return pytest.param(
+        *values,
+        marks=pytest.mark.slow(
+            "CI has other nodes and flaws on hosts, and each workload in the simulator"
+        ),
+    )
 
 
 @pytest.mark.parametrize(
@@ -75,7 +80,6 @@ def test_wrong_nodes_are_found_and_correct_ones_are_valid(tmp_path, node, option
     assert accuser is None or checkers[accuser]["anomalies"]
 
 
-@pytest.mark.slow
 def test_a_node_that_refuses_requests_is_not_totally_available(tmp_path):
     done = maelstrom(tmp_path, "echo busy", "--availability total --json")
     verdict = json.loads(done.stdout)["checkers"]["availability"]
@@ -84,6 +88,7 @@ def test_a_node_that_refuses_requests_is_not_totally_available(tmp_path):
     assert done.returncode == (2 if was_overloaded else 1), done.stdout + done.stderr
 
 
+@pytest.mark.node_python
 def test_messages_are_delayed_counted_and_stored(tmp_path):
     done = maelstrom(tmp_path, "broadcast once", "--latency 100 --option settle_s=2 --json")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -105,7 +110,6 @@ def test_messages_are_delayed_counted_and_stored(tmp_path):
     assert max(it["arrived_ns"] - it["sent_ns"] for it in messages) > 90e6
 
 
-@pytest.mark.slow
 def test_logs_are_shown_and_never_count_as_crashes(tmp_path):
     done = maelstrom(tmp_path, "echo", "--log-stderr --rate 10")
     assert done.returncode == 0, done.stdout + done.stderr
@@ -127,7 +131,7 @@ def test_a_node_that_does_not_start_is_explained(tmp_path, flaw, words):
     assert words in " ".join((done.stdout + done.stderr).split())
 
 
-@pytest.mark.slow
+@pytest.mark.slow("CI finds a wrong node in a single run, and has hunts of other systems")
 def test_a_hunt_finds_a_wrong_node_and_has_a_page(tmp_path):
     options = "--node-count 2 --nemesis pause --time-limit 2 --workers 1 --fail-fast --no-shrink"
     node = ["-w", "echo", "--bin", str(NODE), "echo", "loud"]

@@ -199,7 +199,7 @@ def test_random_faults_break_no_property_and_the_cluster_recovers(
     )
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same properties with fewer and shorter runs are in CI")
 @pytest.mark.parametrize("size", [3, 4, 5])
 def test_long_random_runs_break_no_property(size: int) -> None:
     for seed in range(40):

@@ -104,7 +104,7 @@ def test_last_write_wins() -> None:
     judge(rough(2, conflict=Conflict.LWW, timestamps=Timestamps.WALL))
 
 
-@pytest.mark.slow
+@pytest.mark.slow("the same laws with shorter runs are in CI")
 @pytest.mark.parametrize("seed", range(100, 103))
 @pytest.mark.parametrize("sloppy", [False, True])
 def test_siblings_in_long_runs(seed: int, sloppy: bool) -> None:

@@ -26,19 +26,15 @@ class Own:
 """
 
 
-def slow(*values: object) -> object:
-    return pytest.param(*values, marks=pytest.mark.slow)
-
-
 @pytest.mark.parametrize(
     ("protocol", "arguments", "system", "count", "workload"),
     [
         ("EtcdProtocol", "", "etcd", 1, "register"),
-        slow("RedisProtocol", "", "redis", 2, "queue"),
-        slow("PostgresProtocol", "", "postgres", 2, "list-append"),
-        slow("MySqlProtocol", "user='splitbrain'", "galera", 1, "bank"),
-        slow("MongoDbProtocol", "", "mongodb", 2, "list-append"),
-        slow("KafkaProtocol", "", "kafka", 1, "log"),
+        ("RedisProtocol", "", "redis", 2, "queue"),
+        ("PostgresProtocol", "", "postgres", 2, "list-append"),
+        ("MySqlProtocol", "user='splitbrain'", "galera", 1, "bank"),
+        ("MongoDbProtocol", "", "mongodb", 2, "list-append"),
+        ("KafkaProtocol", "", "kafka", 1, "log"),
     ],
 )
 def test_the_original_is_valid(protocol, arguments, system, count, workload, tmp_path: Path):
@@ -62,7 +58,6 @@ Own.client = Strict()
 """
 
 
-@pytest.mark.slow
 def test_postgres_isolates_single_statements_and_may_cache_sequences(tmp_path: Path):
     source = SYSTEM.format(protocol="PostgresProtocol", arguments="", system="postgres", count=1)
     (tmp_path / "own.py").write_text(source + STRICT_POSTGRES)
