@@ -17,11 +17,17 @@ IN_CI = "SPLITBRAIN_CI" in os.environ
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip what brings up machines, which takes minutes, unless somebody asks for it."""
+    items.sort(key=_rank_by_machines)
     if "vagrant" in config.option.markexpr:
         return
     for item in items:
         if item.get_closest_marker("vagrant"):
             item.add_marker(pytest.mark.skip(reason="`make test-vagrant` runs it"))
+
+
+def _rank_by_machines(item: pytest.Item) -> int:
+    """Tests with machines of their own come before the session's are up, and their end last."""
+    return len({"fleet", "fleet_to_destroy"} & {*item.fixturenames})
 
 
 @pytest.fixture(scope="session")
@@ -55,6 +61,12 @@ def fleet(state_folder: Path) -> Iterator[Fleet]:
         with machines.held():
             machines.destroy()
         assert not state_folder.exists()
+
+
+@pytest.fixture
+def fleet_to_destroy(fleet: Fleet) -> Fleet:
+    """The same machines, for the one test that destroys them. It runs after all others."""
+    return fleet
 
 
 @pytest.fixture

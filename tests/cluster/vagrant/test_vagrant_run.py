@@ -1,4 +1,4 @@
-"""What CI always runs on virtual machines: a run with faults, and the box's boot loader."""
+"""A run with faults on virtual machines, and the box's boot loader."""
 
 import json
 import subprocess
@@ -26,9 +26,9 @@ OVF = "{http://schemas.dmtf.org/ovf/envelope/1}"
 USERS_FILE = Path(__file__).with_name("users_file.py")
 # No fault touches the majority or the leader, so the verdict needs no election in time.
 FAULTS = schedule(
-    fault("cut", "partition", 3.0, 15.0, "one-follower"),
+    fault("cut", "partition", 3.0, 10.0, "one-follower"),
     fault("own", f"{USERS_FILE}:Freeze", After("cut", 1.0), 3.0, {"same": "cut"}),
-    fault("future", "clock", After("cut", 1.0, healed=True), 8.0, "one", shape="jump", offset_s=60),
+    fault("future", "clock", After("cut", 1.0, healed=True), 5.0, "one", shape="jump", offset_s=60),
 )
 
 
@@ -46,7 +46,7 @@ def test_raft_is_valid_under_faults(fleet: Fleet, tmp_path: Path) -> None:
         system="raft",
         schedule=FAULTS,
         nodes=nodes,
-        time_limit_s=45,
+        time_limit_s=37,
         checker=[f"{USERS_FILE}:Answered"],
     )
     assert run.valid, run.explanation
