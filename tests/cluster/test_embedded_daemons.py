@@ -380,7 +380,6 @@ def test_readiness_condition_must_return_a_bool(one):
         ),
     ],
 )
-@pytest.mark.smoke
 def test_failed_start_reports_the_log(one, spec, expected_error):
     with pytest.raises(SetupError, match=expected_error) as caught:
         one.start({"n1": [spec]})
