@@ -39,8 +39,4 @@ ci-kubernetes:
 	$(MAKE) test-kubernetes ALSO='not slow' KUBELETS=1
 
 ci-vagrant:
-	$(MAKE) test-vagrant ALSO='not slow and not alone'
-
-# A project's own Vagrantfile has further machines, which do not fit beside the others.
-ci-vagrantfile:
-	$(MAKE) test-vagrant ALSO='not slow and alone'
+	$(MAKE) test-vagrant ALSO='not slow'

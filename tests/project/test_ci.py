@@ -162,11 +162,11 @@ def test_a_failure_ends_its_lane(checkout):
 
 @pytest.mark.thorough
 def test_it_can_go_on_and_name_all_failures(checkout):
-    command = "bash .ci/run --keep-going --without vagrant"
+    command = "bash .ci/run --keep-going --without kubernetes"
     output = checkout.run(command, status=1, FAILS="test ci-demo")
     assert output.endswith(".ci/run test demo\n")
-    assert "ci: not run: vagrant\n" in output
-    assert checkout.calls[-1] == "ci-vagrantfile"
+    assert "ci: not run: kubernetes\n" in output
+    assert checkout.calls[-1] == "ci-vagrant"
 
 
 @pytest.mark.thorough(after=1)
