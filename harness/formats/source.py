@@ -9,7 +9,7 @@ import sys
 import tempfile
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import IO, cast
@@ -38,7 +38,8 @@ def _open_zstd(file: IO[bytes]) -> IO[bytes]:
 def _open_utf16(file: IO[bytes]) -> IO[bytes]:
     """Convert text in UTF-16, as Windows saves it, to UTF-8."""
     text = io.TextIOWrapper(file, "utf-16", newline="")
-    return cast("IO[bytes]", SimpleNamespace(read=lambda size: text.read(size).encode()))
+    converted = SimpleNamespace(read=lambda size: text.read(size).encode(), close=text.close)
+    return cast("IO[bytes]", converted)
 
 
 _DECODERS: dict[bytes, Callable[[IO[bytes]], IO[bytes]]] = {
@@ -82,8 +83,8 @@ def plain_file(path: Path) -> Iterator[Path]:
             target.parent.mkdir()
             if target.suffix.lower() in _SUFFIXES:
                 target = target.with_suffix("")
-            with plain.open("rb") as file:
-                _copy(decode(file), target, shown_name)
+            with plain.open("rb") as file, closing(decode(file)) as decoded:
+                _copy(decoded, target, shown_name)
             plain = target
         with _renaming_in_errors(plain, shown_name):
             yield plain

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from splitbrain.core.client import Fail, Info, Ok
+from splitbrain.core.client import Fail, Info, Ok, Reply
 from splitbrain.system_under_test.reference.conversation import LeaderClient
 from splitbrain.system_under_test.reference.node.wire import FrameDecoder, encode_frame
 from splitbrain.system_under_test.reference.node_client import NodeClient
@@ -57,16 +57,17 @@ def port() -> int:
 ADDRESSES = {"n1": "127.0.0.1", "n2": "127.0.0.2"}
 
 
-def client(port: int, name: str = "n1") -> NodeClient:
-    made = NodeClient(core=LeaderClient(known=ADDRESSES), addresses=ADDRESSES, port=port)
-    made.open(name, 0)
-    return made
+def invoke(port: int, *operation: Any) -> Reply:
+    client = NodeClient(core=LeaderClient(known=ADDRESSES), addresses=ADDRESSES, port=port)
+    with contextlib.closing(client):
+        client.open("n1", 0)
+        return client.invoke(*operation)
 
 
 def test_an_answer_becomes_a_reply(port: int) -> None:
     body = {"ok": True, "value": 3, "index": 9, "node": "n1"}
     with node(lambda _: body, "127.0.0.1", port) as asked:
-        assert client(port).invoke("read", "x", None, 5.0) == Ok(3, version=9, served_by="n1")
+        assert invoke(port, "read", "x", None, 5.0) == Ok(3, version=9, served_by="n1")
     assert [(item["f"], item["key"], item["argument"]) for item in asked] == [("read", "x", None)]
 
 
@@ -77,26 +78,26 @@ def test_the_reported_leader_gets_the_request_once(port: int) -> None:
         node(lambda _: refusal, "127.0.0.1", port) as first,
         node(lambda _: refusal, "127.0.0.2", port) as second,
     ):
-        assert client(port).invoke("write", "x", 1, 5.0) == Fail("not-leader")
+        assert invoke(port, "write", "x", 1, 5.0) == Fail("not-leader")
     assert (len(first), len(second)) == (1, 1)
 
 
 def test_an_unknown_leader_gets_no_request(port: int) -> None:
     refusal = {"ok": False, "error": "not-leader", "definite": True, "leader": "elsewhere"}
     with node(lambda _: refusal, "127.0.0.1", port) as asked:
-        assert client(port).invoke("write", "x", 1, 5.0) == Fail("not-leader")
+        assert invoke(port, "write", "x", 1, 5.0) == Fail("not-leader")
     assert len(asked) == 1
 
 
 def test_a_connection_that_was_never_made_is_definite(port: int) -> None:
-    reply = client(port).invoke("write", "x", 1, 5.0)
+    reply = invoke(port, "write", "x", 1, 5.0)
     assert isinstance(reply, Fail)
     assert "cannot connect to n1" in reply.error
 
 
 def test_a_connection_that_ends_while_waiting_is_not_definite(port: int) -> None:
     with node(lambda _: None, "127.0.0.1", port):
-        reply = client(port).invoke("write", "x", 1, 5.0)
+        reply = invoke(port, "write", "x", 1, 5.0)
     assert isinstance(reply, Info)
 
 
@@ -107,7 +108,7 @@ def test_no_answer_in_time_is_not_definite(port: int) -> None:
         silent.wait(10.0)
 
     with node(wait, "127.0.0.1", port):
-        reply = client(port).invoke("write", "x", 1, 0.05)
+        reply = invoke(port, "write", "x", 1, 0.05)
         silent.set()
     assert isinstance(reply, Info)
 
@@ -116,4 +117,4 @@ def test_an_indefinite_error_is_info(port: int) -> None:
     with node(
         lambda _: {"ok": False, "error": "lost-leadership", "definite": False}, "127.0.0.1", port
     ):
-        assert client(port).invoke("write", "x", 1, 5.0) == Info("lost-leadership")
+        assert invoke(port, "write", "x", 1, 5.0) == Info("lost-leadership")

@@ -24,6 +24,7 @@ def output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     reporter = guest._Reporter()
     for kind, data in _SENT:
         reporter.send(kind, data)
+    reporter._output.close()
     return path
 
 

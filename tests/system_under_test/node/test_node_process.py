@@ -288,6 +288,7 @@ def test_many_requests_on_one_connection_are_answered_in_order_of_the_log(shared
     answers = [client.receive() for _ in range(500)]
     assert [answer["id"] for answer in answers if answer] == list(range(500))
     assert client.ask(f="read", key="k")["value"] == list(range(500))
+    client.close()
 
 
 @pytest.mark.parametrize(
