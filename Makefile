@@ -325,7 +325,7 @@ databases: install
 
 test-packages: databases
 	$(BIN)/splitbrain doctor --fix --cluster replay
-	sh harness/cluster/install_packages.sh go-dqlite etcd-client iptables
+	sh harness/cluster/install_packages.sh go-dqlite etcd-client haproxy iptables
 	sh vagrant/packages.sh
 
 test-slow: install

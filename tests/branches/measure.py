@@ -44,7 +44,8 @@ def begin() -> None:
     roots |= {f"{REPOSITORY / top}/": f"{top}/".removeprefix("harness/") for top in PACKAGES}
     LOG.parent.mkdir(parents=True, exist_ok=True)
     LOG.touch()
-    LOG.chmod(0o666)  # daemons may run as other users
+    LOG.chmod(0o666)  # daemons and controllers may run as other users
+    LOG.parent.chmod(0o1777)
     HOOK.write_text(write_startup(LOG, roots))
 
 
