@@ -8,6 +8,7 @@ however the process ends, and it does not matter that the installed package cons
 import os
 import resource
 import signal
+import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from importlib.machinery import SourceFileLoader
@@ -16,9 +17,10 @@ from pathlib import Path
 from types import CodeType
 
 import pytest
+from hypothesis import Phase, settings
 
 OPTIONS = (
-    *("-q", "--assert=plain", "--disable-plugin-autoload", "-p", "no:cacheprovider"),
+    *("-q", "--tb=short", "--assert=plain", "--disable-plugin-autoload", "-p", "no:cacheprovider"),
     *("-p", "timeout", "-p", "hypothesispytest", "-m", "not embedded and not slow"),
 )
 _MEMORY_BYTES = 4 << 30
@@ -27,14 +29,21 @@ _SPARE_S = 10
 _CRASHED = 70
 
 
-def in_child(act: Callable[[], int]) -> int:
-    """Return the exit code of a forked process that calls a function; negative for a signal."""
+def start_child(act: Callable[[], int]) -> int:
+    """Return the id of a forked process that calls a function, and exits with its result."""
+    sys.stdout.flush()
     if (child := os.fork()) == 0:
         code = _CRASHED
         try:
             code = int(act())
         finally:
             os._exit(code)
+    return child
+
+
+def in_child(act: Callable[[], int]) -> int:
+    """Return the exit code of a forked process that calls a function; negative for a signal."""
+    child = start_child(act)
     try:
         return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     except KeyboardInterrupt:
@@ -51,13 +60,13 @@ def tests_pass(path: Path, source: str, tests: Mapping[str, float], *options: st
     def run(folder: str) -> int:
         limit_s = _SPARE_S + int(3 * sum(tests.values()))
         resource.setrlimit(resource.RLIMIT_CPU, (limit_s, limit_s))
-        resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
+        limit_memory()
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
-        _replace_source(path, source)
+        replace_source(path, source)
         for file, names in _by_file(tests):
-            arguments = [*options, "-x", "--tb=no", f"--basetemp={folder}/tests", file]
-            if code := pytest.main(arguments, plugins=[_Selection(names)]):
+            arguments = [*options, "-x", f"--basetemp={folder}/tests", file]
+            if code := pytest.main(arguments, plugins=[NoShrinking(), _Selection(names)]):
                 return code
         return 0
 
@@ -65,7 +74,12 @@ def tests_pass(path: Path, source: str, tests: Mapping[str, float], *options: st
         return in_child(lambda: run(folder)) == 0
 
 
-def _replace_source(path: Path, source: str) -> None:
+def limit_memory() -> None:
+    resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
+
+
+def replace_source(path: Path, source: str) -> None:
+    """Make later imports of a file read another source."""
     real, original = str(path.resolve()), SourceFileLoader.get_code
 
     def get_code(loader: SourceFileLoader, name: str) -> CodeType | None:
@@ -81,6 +95,17 @@ def _by_file(tests: Mapping[str, float]) -> list[tuple[str, list[str]]]:
     files = groupby(sorted(tests), key=lambda name: name.partition("::")[0])
     grouped = [(file, sorted(names, key=tests.__getitem__)) for file, names in files]
     return sorted(grouped, key=lambda item: -len(item[1]))
+
+
+class NoShrinking:
+    """A plug-in of pytest that stops Hypothesis at a failure, and gives it the same examples."""
+
+    def pytest_sessionstart(self) -> None:
+        phases = (Phase.explicit, Phase.generate)
+        settings.register_profile(
+            "mutants", settings.default, phases=phases, derandomize=True, database=None
+        )
+        settings.load_profile("mutants")
 
 
 class _Selection:

@@ -11,6 +11,9 @@ from cosmic_ray import plugins
 from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
 from cosmic_ray.operators.operator import Operator
+from equivalents import Change
+
+_PUNCTUATION = frozenset("()[]{},.:=")
 
 
 @dataclass(frozen=True)
@@ -22,11 +25,13 @@ class Mutant:
     kind: str
     source: str
 
+    @property
+    def change(self) -> Change:
+        return Change.between(self.path, self.line, self.source)
+
     def __str__(self) -> str:
-        before, after = self.path.read_text().splitlines(), self.source.splitlines()
-        old = before[self.line - 1].strip()
-        new = after[self.line - 1].strip() if len(after) == len(before) else "(removed)"
-        return f"{self.path}:{self.line}\n    - {old}\n    + {new}"
+        _, function, old, new = self.change
+        return f"{self.path}:{self.line} {function}\n    - {old}\n    + {new}"
 
 
 def drawn(paths: Sequence[Path], seed: int) -> Iterator[Mutant]:
@@ -35,19 +40,33 @@ def drawn(paths: Sequence[Path], seed: int) -> Iterator[Mutant]:
     operators = [operator() for operator in classes if not operator.arguments()]
     places = [(path, *place) for path in paths for place in _places(path, operators)]
     random.Random(seed).shuffle(places)
+    unchanged: dict[Path, str | None] = {}
     for path, operator, occurrence, line in places:
         original = path.read_text()
         source = mutate_code(original, operator, occurrence)
-        if source is not None and _behaviour(source) not in (None, _behaviour(original)):
-            yield Mutant(path, line, type(operator).__name__.partition("_")[0], source)
+        if path not in unchanged:
+            unchanged[path] = _behaviour(original)
+        if source is not None and _behaviour(source) not in (None, unchanged[path]):
+            yield Mutant(path, line, _kind(operator), source)
+
+
+def _kind(operator: Operator) -> str:
+    return type(operator).__name__.partition("_")[0]
 
 
 def _places(path: Path, operators: Sequence[Operator]) -> Iterator[tuple[Operator, int, int]]:
     """Yield each possible mutation: its operator, its number among that one's, and its line."""
     tree = get_ast(path.read_text())
     nodes = [node for node in ast_nodes(tree) if node.type not in ("name", "string", "newline")]
+    nodes = [node for node in nodes if getattr(node, "value", None) not in _PUNCTUATION]
+    # Nine in ten operators are of these kinds, and each would visit every node.
+    by_kind = {
+        "ReplaceBinaryOperator": [node for node in nodes if node.type == "operator"],
+        "ReplaceComparisonOperator": [node for node in nodes if node.type == "comparison"],
+    }
     for operator in operators:
-        starts = (start for node in nodes for start, _ in operator.mutation_positions(node))
+        suitable = by_kind.get(_kind(operator), nodes)
+        starts = (start for node in suitable for start, _ in operator.mutation_positions(node))
         for occurrence, (line, _) in enumerate(starts):
             yield operator, occurrence, line
 

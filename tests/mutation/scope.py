@@ -106,10 +106,92 @@ _VERDICT_TESTS = (
     "tests/engine/report/test_event_order.py",
 )
 
-AREAS = (
-    Area(_VERDICT_SOURCES, _VERDICT_TESTS, ["--quick"]),
+_OF_ALL_CHECKERS = ("checker_docs", "empty_history", "no_crashes", "odd_values")
+_OF_DATA_TYPES = (
+    *("accounts", "bank", "cart", "comments", "counter*", "delivery", "final_state", "leases"),
+    *("hidden_violations", "log", "log_transactions", "monotonic*", "mutex", "propagation"),
+    *("queue*", "set*", "stream", "watch*"),
+)
+_OF_REGISTERS = (
+    *("anomaly_names", "blame", "causal*", "deletions", "disguised_histories", "eventual"),
+    *("fresh_reads", "linearizable*", "longest_order", "many_sessions", "models", "order_*"),
+    *("porcupine_helper", "register*", "se[qs]*", "specifications", "version_order"),
+)
+_OF_SHARED = (
+    *("compose", "final_view", "history_resets", "minimize*", "numbering", "plain_values"),
+    *("positions", "shapes", "registers_of_others"),
+)
+_OF_EVERY_RUN = (
+    *("availability_*", "blind_spots", "builds", "client_errors", "crash_*", "degradation"),
+    *("exit_reports", "expected_exits", "faults", "forced_stops", "logs*", "many_blocks"),
+    *("objectives", "raising_clients", "stats*", "total_loss", "values", "waits_for_settling"),
+)
+_JUDGES_OF_RECOVERY = (
+    *("compared_service", "failover*", "outages", "recovery", "refusals", "system_recovery"),
+    "unrelated_failures",
+)
+
+
+def _checkers_in(folder: str, tests: Sequence[str], *others: str) -> Area:
+    """Return the area of a folder. tests: NAME of tests/checkers/test_NAME.py. others: in tests."""
+    return Area(
+        [f"checkers/{folder}/**/*.py"],
+        [
+            *(f"tests/checkers/test_{name}.py" for name in (*tests, *_OF_ALL_CHECKERS)),
+            *(f"tests/{path}" for path in others),
+        ],
+        ["--quick"],
+        left_out=[f"checkers/every_run/{name}.py" for name in _JUDGES_OF_RECOVERY],
+    )
+
+
+CHECKERS = {
+    "checkers/data_types": _checkers_in(
+        "data_types",
+        _OF_DATA_TYPES,
+        "engine/report/test_losses.py",
+        "system_under_test/node/test_pubsub_filters.py",
+        "workloads/test_stalled_holders.py",
+    ),
+    "checkers/every_run": _checkers_in(
+        "every_run",
+        _OF_EVERY_RUN,
+        "core/test_log_encodings.py",
+        "core/value_sizes/test_runs_with_texts.py",
+        "engine/controller/test_long_logs.py",
+        "engine/verdicts/test_gaps.py",
+        "system_under_test/databases/test_log_lines.py",
+        "workloads/test_meanings.py",
+    ),
+    "checkers/protocols": _checkers_in(
+        "protocols", ["actors", "assertions", "leaderless", "membership*", "raft*"]
+    ),
+    "checkers/registers": _checkers_in(
+        "registers", [*_OF_REGISTERS, "minimize*"], "formats/test_known_verdicts.py"
+    ),
+    "checkers/replicas": _checkers_in(
+        "replicas",
+        ["cart", "replicas*"],
+        "engine/controller/test_replica_reader.py",
+        "engine/verdicts/test_judging_in_pieces.py",
+    ),
+    "checkers/shared": _checkers_in(
+        "shared",
+        [*_OF_SHARED, *_OF_DATA_TYPES, "eventual", "linearizable"],
+        "catalog/test_base_classes.py",
+        "checkers/transactions/test_minimize_transactions.py",
+        "engine/verdicts/test_judging.py",
+        "engine/verdicts/test_verdict_limits.py",
+    ),
+    "checkers/transactions": _checkers_in(
+        "transactions", ["bank", "comments", "monotonic*"], "checkers/transactions/test_*.py"
+    ),
+}
+
+AREAS = {
+    "verdicts": Area(_VERDICT_SOURCES, _VERDICT_TESTS, ["--quick"]),
     # Most tests of steps simulate a whole run, so the thorough ones count too.
-    Area(
+    "steps": Area(
         [
             "harness/pytest_plugin/steps/*.py",
             "harness/engine/controller/script/*.py",
@@ -133,7 +215,7 @@ AREAS = (
             "tests/steps/test_shared_*.py",
         ],
     ),
-    Area(
+    "sweeps": Area(
         ["harness/search/sweep/*.py"],
         ["tests/search/sweep/test_*.py"],
         [],  # the comparison of images with a brute force is thorough
@@ -149,4 +231,6 @@ AREAS = (
             "harness/search/sweep/witness.py",
         ],
     ),
-)
+    **CHECKERS,
+}
+"""By name; "checkers" chooses all that begin with "checkers/". A file counts in its last area."""
