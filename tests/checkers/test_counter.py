@@ -15,8 +15,9 @@ from sequential_search import has_order
 from splitbrain.checkers.data_types.counter import Counter
 from splitbrain.checkers.shared import findings
 from splitbrain.core.errors import UsageError
-from splitbrain.core.evidence import from_history
+from splitbrain.core.evidence import Evidence, from_history
 from splitbrain.core.history import History
+from splitbrain.core.journal import Phase
 from splitbrain.core.operation import Operation, Outcome
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Status, Verdict
@@ -281,3 +282,84 @@ def test_last_reads_of_eventual_counters(seed: int) -> None:
 def test_many_counters_match_definition() -> None:
     for seed in range(2000):
         compared(seed, 50)
+
+
+def increment_in_turn(*answers: Value, amount: int = 1) -> list[Operation]:
+    return [at(2 * n, 2 * n + 1, "add", it, argument=amount) for n, it in enumerate(answers)]
+
+
+@pytest.mark.parametrize("answers", [(11, 12, 12), (10, 10, 13), (13, None, 11, 13)])
+@pytest.mark.parametrize("is_read", [False, True])
+def test_two_increments_that_return_the_same_count_lost_one(answers, is_read) -> None:
+    read = at(20, 21, "read", 10 + len(answers))
+    (lost,) = judge(*increment_in_turn(*answers), *[read] * is_read, initial=10).anomalies
+    twice = max(answers, key=answers.count)
+    assert (lost.name, [it.result for it in lost.operations]) == ("lost-update", [twice, twice])
+    assert lost.explanation.endswith(f"both returned the count {twice}")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        increment_in_turn(11, 12, 13),
+        increment_in_turn(12, 12, 12),
+        increment_in_turn(9, 12, 12),
+        increment_in_turn(12, 12, 14),
+        increment_in_turn("11", "12", "12"),
+        [*increment_in_turn(11, 12), at(6, 7, "add", 12, argument=0)],
+        [*increment_in_turn(11, 12, 11), at(6, 7, "add", 10, argument=-1)],
+        [*increment_in_turn(11, 12), at(6, 7, "add", 12, argument=1, key="counter/b")],
+        [*increment_in_turn(11, 12), at(6, 7, "add", 12, "info", argument=1)],
+        [*increment_in_turn(11, 11, amount=11), at(6, 7, "add", 12, argument=12)],
+    ],
+)
+def test_equal_answers_accuse_only_if_they_are_counts_of_one_rising_counter(changes) -> None:
+    assert not judge(*changes, initial=10).anomalies
+
+
+def test_counters_that_may_lag_or_restart_may_return_a_count_twice() -> None:
+    changes = increment_in_turn(1, 2, 2)
+    assert not judge(*changes, persisted=["account"]).anomalies
+    assert not Counter("eventual").check(from_history(History.of(changes))).anomalies
+
+
+@pytest.mark.parametrize(
+    ("n1", "n2", "has_rounds", "status"),
+    [
+        ((0, 1), (1, 1), True, Status.VALID),
+        ((1, 1), (1, 0), True, Status.INVALID),
+        ((0,), (1, 1), True, Status.INVALID),
+        ((0, 1), (1, 1), False, Status.INVALID),
+        ((1, 1), (1, 1), False, Status.VALID),
+    ],
+)
+def test_each_nodes_last_round_of_final_reads_must_be_complete(n1, n2, has_rounds, status) -> None:
+    answers = [*(("n1", it) for it in n1), *(("n2", it) for it in n2)]
+    reads = [
+        replace(at(20 + 2 * n, 21 + 2 * n, "read", count), node=node)
+        for n, (node, count) in enumerate(answers)
+    ]
+    evidence = Evidence(
+        history=History.of([at(0, 1, "increment"), at(2, 3, "read", 0), *reads]),
+        phases=((10, Phase(name="final", time_ns=0, settled=True)),),
+        facts={"last_reads_ns": 1} if has_rounds else {},
+    )
+    assert Counter("eventual").check(evidence).status is status
+
+
+@pytest.mark.parametrize(("initial", "allowed"), [(10, "13 to 18"), (0.5, "3.5 to 8.5")])
+def test_an_explanation_gives_the_bounds_with_the_initial_value(initial, allowed) -> None:
+    changes = at(0, 1, "add", argument=3), at(2, 9, "add", argument=5)
+    (wrong,) = judge(*changes, at(4, 5, "read", 99), initial=initial).anomalies
+    assert wrong.explanation.endswith(f"allow {allowed}")
+
+
+@pytest.mark.parametrize("consistency", ["linearizable", "eventual"])
+def test_an_impossible_sum_is_shown_with_the_changes_that_are_in_doubt(consistency) -> None:
+    keys = ("counter/0", "counter/a", "counter/z")
+    doubtful = [at(2 + n, 99, "add", None, "info", argument=5, key=it) for n, it in enumerate(keys)]
+    read, later = at(10, 11, "read", 4), at(12, 99, "add", None, "info", argument=5)
+    history = History.of([at(0, 1, "add", argument=3), *doubtful, read, later])
+    (wrong,) = Counter(consistency).check(from_history(history, settled=True)).anomalies
+    assert "within the bounds (3 to 8)" in wrong.explanation
+    assert [it.invoke_index for it in wrong.operations] == [3, 10]

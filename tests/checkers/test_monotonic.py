@@ -1,9 +1,10 @@
 """Compare the checkers unique-ids, monotonic and long-fork with their definitions."""
 
 import random
+import re
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import combinations, permutations
+from itertools import combinations, permutations, product
 from typing import Any
 
 import pytest
@@ -259,3 +260,52 @@ def grown(seed: int) -> Status:
 @given(st.integers(0, 2**40))
 def test_monotonic_numbers_match_definition(seed: int) -> None:
     grown(seed)
+
+
+@pytest.mark.parametrize("below", [0, 1, 2, 5])
+def test_reads_that_disagree_on_which_key_grew_first_form_a_cycle(below: int) -> None:
+    older = [at(2 * n, 2 * n + 1, "read", {"x": n, "y": n}) for n in range(below)]
+    one = at(20, 23, "read", {"z": 0, "x": 8, "y": 7})
+    other = at(21, 22, "read", {"z": 0, "x": 7, "y": 9})
+    (fork,) = judge(Monotonic(), *older, one, other).anomalies
+    assert (fork.name, fork.operations) == ("long-fork", (one, other))
+    assert re.search(
+        r"process 20\S* read saw \S*y\S* at 7 and process 21\S* read at 9", fork.explanation
+    )
+    assert re.search(
+        r"process 21\S* read saw \S*x\S* at 7 and process 20\S* read at 8", fork.explanation
+    )
+    assert judge(Monotonic(order="session"), *older, one, other).valid
+    assert judge(Monotonic(), *older, one, replace(other, result={"x": 8, "y": 9})).valid
+
+
+def test_a_cycle_may_pass_through_real_time() -> None:
+    slow = at(0, 9, "read", {"x": 1, "y": 2})
+    first, second = at(2, 3, "read", {"x": 2}), at(4, 5, "read", {"y": 1})
+    (fork,) = judge(Monotonic(), slow, first, second).anomalies
+    assert fork.operations == (slow, first, second)
+    assert re.search(r"process 2\S* read had ended when process 4", fork.explanation)
+    assert judge(Monotonic(), slow, replace(first, complete_index=6), second).valid
+
+
+@pytest.mark.parametrize("order", ["realtime", "session"])
+def test_keys_and_sessions_are_compared_only_within_themselves(order: str) -> None:
+    groups = [(key, session) for key in "abc" for session in (1, 2, 5)]
+    for one, other in permutations(groups, 2):
+        rows = [
+            at(2 * n, 2 * n + 1, "read", 0, key=k, session=s) for n, (k, s) in enumerate(groups)
+        ]
+        rows.append(at(30, 31, "read", 2, key=one[0], session=one[1]))
+        rows.append(at(32, 33, "read", 1, key=other[0], session=other[1]))
+        assert judge(Monotonic(order=order), *rows).valid == (
+            order == "session" or one[0] != other[0]
+        )
+
+
+def test_versions_order_the_numbers_of_one_key() -> None:
+    places = [(key, version) for key in "ab" for version in (None, 0, 4, 9)]
+    for (key, version), (other_key, other_version) in product(places, places):
+        high = at(0, 3, "read", 2, key=key, version=version)
+        low = at(1, 2, "read", 1, key=other_key, version=other_version)
+        is_earlier = None not in (version, other_version) and version < other_version
+        assert judge(Monotonic(), high, low).valid != (key == other_key and is_earlier)

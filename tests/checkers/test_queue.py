@@ -1,6 +1,7 @@
 """Test the checker for queues: examples, and each model against its definition."""
 
 from collections import Counter
+from itertools import permutations
 from random import Random
 from typing import Any
 
@@ -224,3 +225,47 @@ def test_concurrent_drain_takes_elements_one_by_one():
     assert judge(under_way, *puts, at(8, 9, "drain", [2])).valid
     wrong = judge(*puts, at(8, None, "drain"), at(10, 11, "dequeue", 2), at(12, 13, "dequeue", 1))
     assert names(wrong) == ["nonlinearizable"]
+
+
+def test_figures_count_each_element_by_its_fate():
+    """Each fate has another number of elements, so that no figure can stand in for another."""
+    ok, failed, unknown = ({"outcome": it} for it in (Outcome.OK, Outcome.FAIL, Outcome.INFO))
+    fates = [  # how many elements, their enqueues, and how often each comes out
+        (1, [ok], 1),
+        (2, [ok], 0),
+        (4, [ok], 2),
+        (8, [unknown], 1),
+        (3, [unknown], 0),
+        (5, [failed], 1),
+        (6, [failed], 0),
+        (7, [], 2),
+        (1, [failed, ok], 1),
+        (1, [ok, ok, ok], 1),
+    ]
+    puts, taken = [], []
+    for fate, (count, enqueues, times) in enumerate(fates):
+        for element in range(100 * fate, 100 * fate + count):
+            puts += [(element, fields) for fields in enqueues]
+            taken += [element] * times
+    rows = [at(2 * n, 2 * n + 1, "enqueue", it, **fields) for n, (it, fields) in enumerate(puts)]
+    stats = judge(*rows, at(500, 501, "drain", taken), model="total-queue").stats
+    expected = {"attempted": 34, "acknowledged": 11, "dequeued": 38, "recovered": 8}
+    expected |= {"lost": 4, "duplicated": 4, "unexpected": 12}
+    assert {name: stats[name] for name in expected} == expected
+
+
+@pytest.mark.parametrize("form", [list, lambda elements: {"#set": elements}])
+def test_an_invented_element_is_named_wherever_it_is_in_a_drain(form):
+    puts = [at(2 * n, 2 * n + 1, "enqueue", n) for n in range(5)]
+    taken = [at(20 + 2 * n, 21 + 2 * n, "dequeue", n) for n in range(3)]
+    drain = at(30, 31, "drain", form([3, None, 4, 777]))
+    (invented,) = judge(*puts, *taken, drain, model="total-queue").anomalies
+    assert invented.explanation.startswith("777 ")
+
+
+def test_equal_elements_of_different_queues_are_different():
+    for key, other in permutations([None, "a", "b", "c"], 2):
+        rows = [at(2 * n, 2 * n + 1, "enqueue", n, key=key) for n in range(3)]
+        rows += [at(10, 11, "drain", [0, 1, 2], key=other), at(12, 13, "drain", [], key=key)]
+        stats = judge(*rows, model="total-queue").stats
+        assert (stats["lost"], stats["unexpected"]) == (3, 3)
