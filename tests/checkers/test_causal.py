@@ -241,3 +241,41 @@ def test_long_histories_with_many_unknown_outcomes_stay_within_memory():
             for o in unknown
         ]
     assert check(History.of(rows)).valid
+
+
+@pytest.mark.parametrize("padding", [1, 2, 3])
+@pytest.mark.parametrize("name", ["cyclic-co", "cyclic-cf", "write-co-read", "write-co-init-read"])
+def test_a_proof_skips_what_a_session_did_in_between(name, padding):
+    rejecting, text = SPECIMENS[name]
+    first, *others = text.split(", ")
+    padded = first + "".join(
+        f", {''.join(f'w p{step} {10 + n}, ' for n in range(padding))}{rest}"
+        for step, rest in enumerate(others)
+    )
+    plain, long = (check(sessions(it), rejecting[0]).anomalies[0] for it in (text, padded))
+    assert long.name == name
+    assert sorted((it.f, it.key) for it in long.operations) == sorted(
+        (it.f, it.key) for it in plain.operations
+    )
+
+
+def test_a_cycle_is_told_from_its_first_operation_back_to_it():
+    assert explanation("cyclic-co") == (
+        'operations come before themselves: process 0\'s read of key "x" was followed in its '
+        "session by process 1's write of 2 to key \"y\", which was seen by process 100's read of "
+        'key "y", which was followed in its session by process 101\'s write of 1 to key "x", '
+        'which was seen by process 0\'s read of key "x"'
+    )
+
+
+def test_stale_reads_are_counted_by_what_they_returned():
+    verdict = check(sessions("w x 1, w x 2, w x 3, r x 1, r x 2, r x -, r x 1, r x -, r x 3"))
+    assert verdict.stats["found"] == {"write-co-read": 3, "write-co-init-read": 2}
+
+
+def test_causal_memory_names_the_session_and_both_orders_that_its_reads_imply():
+    text = explanation("cyclic-hb")
+    assert text.startswith("no order of what session 2 knows")
+    one, two = 'process 0\'s write of 1 to key "x"', 'process 100\'s write of 2 to key "x"'
+    assert f"{one} must come before {two}" in text
+    assert f"{two} must come before {one}" in text

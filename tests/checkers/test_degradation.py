@@ -83,3 +83,27 @@ def test_a_wiped_node_can_stand_in_for_a_slow_one_once_it_has_caught_up(unsettle
     stuck = [*send(2, 9, hz=1, outcome="info", took_s=1), *send(2, 10, hz=5, f="read")]
     faults = [promised_wipe(0.1, 0.2, "n2", unsettled), slow_down("n1")]
     assert len(find_warnings(stuck, faults)) == count
+
+
+@pytest.mark.parametrize("good_s", [7, 8, 9])
+def test_one_good_part_anywhere_in_the_calm_period_shows_that_the_service_can_do_it(good_s):
+    def refuse(from_s, until_s):
+        return [*send(from_s, until_s, hz=3), *send(from_s, until_s, hz=27, outcome="fail")]
+
+    good = send(good_s, good_s + 1)
+    assert not find_warnings([*refuse(3, good_s), *good, *refuse(good_s + 1, 10)], CUT)
+
+
+def test_a_total_outage_is_left_to_the_checker_of_recovery():
+    assert not find_warnings(send(3, 10, outcome="fail"), CUT)
+
+
+def test_a_drop_is_the_systems_only_if_it_hindered_half_of_the_missing_operations():
+    for failed_hz, is_reported in [(12, False), (15, True)]:
+        operations = [*send(3, 10, hz=3), *send(3, 10, hz=failed_hz, outcome="fail")]
+        assert bool(find_warnings(operations, CUT)) == is_reported
+
+
+def test_a_slow_node_is_blamed_only_if_clients_kept_trying():
+    reads = send(2, 10, hz=5, f="read")
+    assert not find_warnings([*reads, op(3, "info", f="write", took_s=1)], [slow_down("n1")])
