@@ -23,7 +23,7 @@ from types import CodeType, FunctionType
 
 import pytest
 from covering_tests import COLLECTION, CoveringTests, LineLog, find_function
-from mutant_runs import NoShrinking, in_child, limit_memory, replace_source, start_child
+from mutant_runs import FewExamples, in_child, limit_memory, replace_source, start_child
 
 _SPARE_S = 3
 """Processor time beyond that of a test, after which a mutant is taken to loop for ever."""
@@ -63,7 +63,7 @@ def collect(sources: Sequence[Path], arguments: Sequence[str]) -> Iterator[Colle
             ours.close()
             for stream in (1, 2):
                 os.dup2(os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND), stream)
-            plugins = [NoShrinking(), _Server(theirs, sources, Path(folder))]
+            plugins = [FewExamples(), _Server(theirs, sources, Path(folder))]
             code = pytest.main([*arguments, f"--basetemp={folder}/tests"], plugins=plugins)
             sys.stdout.flush()
             return code

@@ -18,6 +18,7 @@ from types import CodeType
 
 import pytest
 from hypothesis import Phase, settings
+from hypothesis.internal.conjecture import providers
 
 OPTIONS = (
     *("-q", "--tb=short", "--assert=plain", "--disable-plugin-autoload", "-p", "no:cacheprovider"),
@@ -66,7 +67,7 @@ def tests_pass(path: Path, source: str, tests: Mapping[str, float], *options: st
         replace_source(path, source)
         for file, names in _by_file(tests):
             arguments = [*options, "-x", f"--basetemp={folder}/tests", file]
-            if code := pytest.main(arguments, plugins=[NoShrinking(), _Selection(names)]):
+            if code := pytest.main(arguments, plugins=[FewExamples(), _Selection(names)]):
                 return code
         return 0
 
@@ -97,13 +98,24 @@ def _by_file(tests: Mapping[str, float]) -> list[tuple[str, list[str]]]:
     return sorted(grouped, key=lambda item: -len(item[1]))
 
 
-class NoShrinking:
+class FewExamples:
     """A plug-in of pytest that stops Hypothesis at a failure, and gives it the same examples."""
 
-    def pytest_sessionstart(self) -> None:
+    def pytest_addoption(self, parser: pytest.Parser) -> None:
+        parser.addoption("--examples", type=int, help="in place of EXAMPLES of scaling.py")
+
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        # Hypothesis would parse all our sources for each mutant, to use their constants.
+        providers.is_local_module_file = lambda _path: False
+        examples = session.config.getoption("--examples") or settings.default.max_examples
         phases = (Phase.explicit, Phase.generate)
         settings.register_profile(
-            "mutants", settings.default, phases=phases, derandomize=True, database=None
+            "mutants",
+            settings.default,
+            max_examples=examples,
+            phases=phases,
+            derandomize=True,
+            database=None,
         )
         settings.load_profile("mutants")
 

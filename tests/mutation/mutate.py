@@ -42,7 +42,7 @@ def main() -> int:
     by_options = defaultdict(list)
     for mutant in mutants:
         given = AREAS[area_of[mutant.path]].options
-        by_options[*(it for it in given if it != "--quick" or not options.thorough)].append(mutant)
+        by_options[*given, *["--quick"] * options.quick].append(mutant)
     killed = [it for given, some in by_options.items() for it in _find_killed(some, area_of, given)]
     kills, tried, left_out = (
         Counter(area_of[mutant.path] for mutant in some) for some in (killed, mutants, equivalent)
@@ -61,7 +61,7 @@ def _make_parser() -> argparse.ArgumentParser:
     parser.add_argument("--seed", type=int, default=1, help="another seed draws another sample")
     parser.add_argument("--area", nargs="+", choices=names, help="only these areas of scope.py")
     parser.add_argument("--only", nargs="+", default=[""], help="only paths with one of these")
-    parser.add_argument("--thorough", action="store_true", help="no area runs only quick tests")
+    parser.add_argument("--quick", action="store_true", help="leave out the thorough tests")
     return parser
 
 

@@ -140,7 +140,7 @@ def _checkers_in(folder: str, tests: Sequence[str], *others: str) -> Area:
             *(f"tests/checkers/test_{name}.py" for name in (*tests, *_OF_ALL_CHECKERS)),
             *(f"tests/{path}" for path in others),
         ],
-        ["--quick"],
+        ["--examples=6"],  # most comparisons with a brute force are thorough
         left_out=[f"checkers/every_run/{name}.py" for name in _JUDGES_OF_RECOVERY],
     )
 
@@ -161,6 +161,7 @@ CHECKERS = {
         "engine/controller/test_long_logs.py",
         "engine/verdicts/test_gaps.py",
         "system_under_test/databases/test_log_lines.py",
+        "workloads/test_contention.py",
         "workloads/test_meanings.py",
     ),
     "checkers/protocols": _checkers_in(
