@@ -108,8 +108,8 @@ _VERDICT_TESTS = (
 
 _OF_ALL_CHECKERS = ("checker_docs", "empty_history", "no_crashes", "odd_values")
 _OF_DATA_TYPES = (
-    *("accounts", "bank", "cart", "comments", "counter*", "delivery", "final_state", "leases"),
-    *("hidden_violations", "log", "log_transactions", "monotonic*", "mutex", "propagation"),
+    *("accounts*", "bank", "cart", "comments", "counter*", "delivery", "final_state", "leases"),
+    *("hidden_violations", "log", "log_transactions", "monotonic*", "mutex", "propagation*"),
     *("queue*", "set*", "stream", "watch*"),
 )
 _OF_REGISTERS = (
@@ -119,12 +119,13 @@ _OF_REGISTERS = (
 )
 _OF_SHARED = (
     *("compose", "final_view", "history_resets", "minimize*", "numbering", "plain_values"),
-    *("positions", "shapes", "registers_of_others"),
+    *("positions", "shapes", "registers_of_others", "collected_anomalies", "key_batches"),
+    "phrases",
 )
 _OF_EVERY_RUN = (
     *("availability_*", "blind_spots", "builds", "client_errors", "crash_*", "degradation"),
     *("exit_reports", "expected_exits", "faults", "forced_stops", "logs*", "many_blocks"),
-    *("objectives", "raising_clients", "stats*", "total_loss", "values", "waits_for_settling"),
+    *("objectives*", "raising_clients", "stats*", "total_loss", "values", "waits_for_settling"),
 )
 _JUDGES_OF_RECOVERY = (
     *("compared_service", "failover*", "outages", "recovery", "refusals", "system_recovery"),
