@@ -42,6 +42,12 @@ def test_a_running_maximum_restarts_with_each_group(unit):
     ]
 
 
+def test_many_groups_of_huge_values_do_not_overflow():
+    values = np.arange(50, -50, -1) * 2**56
+    maxima = running_maximum(values, np.arange(100) // 2)
+    assert maxima.tolist() == values[::2].repeat(2).tolist()
+
+
 def test_nothing_has_no_maximum_no_position_and_no_client():
     nothing, history = np.zeros(0, np.int64), build_history()
     clients, windows = Clients.of(history), KeyWindows.of(history)

@@ -74,6 +74,18 @@ def test_only_the_last_reads_are_compared_with_the_transfers(monkeypatch, later_
     assert judge(Bank(opening=OPENING), *rows).valid != is_compared
 
 
+@pytest.mark.parametrize("seen", [(20, 10, 7), (20, 7, 10)])
+def test_a_read_during_a_transfer_may_see_it_or_not(seen):
+    who = {"outcome": Outcome.OK, "session": 0}
+    history = History.of(
+        [
+            Operation(**transfer("b", "c", 3) | who, process=0, invoke_index=0, complete_index=3),
+            Operation(**read(*seen), **who, process=1, invoke_index=1, complete_index=2),
+        ]
+    )
+    assert Bank(opening=OPENING).check(from_history(history)).valid
+
+
 def insert(key, inner):
     return {"f": "insert", "key": key, "argument": [inner, [1, None]]}
 
