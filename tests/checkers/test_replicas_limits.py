@@ -7,6 +7,7 @@ from toy_store import Store
 
 from splitbrain.checkers.replicas.quorum import Quorum
 from splitbrain.checkers.replicas.ring import Ring, hash_to_point
+from splitbrain.checkers.replicas.vector_clocks import VectorClocks
 from splitbrain.core.evidence import Evidence
 from splitbrain.core.verdict import Status
 
@@ -109,3 +110,11 @@ def test_the_promised_quorum_is_limited_by_the_replicas_that_exist(facts, promis
 )
 def test_quorums_meet_only_if_together_they_exceed_the_replicas(facts, promise):
     assert judge_quorum(**facts).stats["promise"].startswith(promise)
+
+
+def test_a_dot_names_one_key_even_if_the_values_are_equal():
+    store = Store(1)
+    store.write("a")
+    store.versions["b"], store.seen["b"] = store.versions["a"], store.seen["a"]
+    store.present["b"], store.behind["b"] = set(store.replicas("b")), set()
+    assert {it.name for it in VectorClocks().check(store.evidence()).anomalies} == {"duplicate-dot"}
