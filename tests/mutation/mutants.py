@@ -72,7 +72,7 @@ def _places(path: Path, operators: Sequence[Operator]) -> Iterator[tuple[Operato
 
 
 def _behaviour(source: str) -> str | None:
-    """Return a source's syntax tree without its type annotations; None if it does not compile."""
+    """Return a source's syntax tree without its types; None if it does not compile."""
     try:
         with warnings.catch_warnings(action="ignore"):
             compile(source, "mutant", "exec")
@@ -82,4 +82,6 @@ def _behaviour(source: str) -> str | None:
     for node in ast.walk(tree):
         for field in {"annotation", "returns"}.intersection(node._fields):
             setattr(node, field, None)
+        if isinstance(node, ast.TypeAlias):
+            node.value = ast.Constant(None)
     return ast.dump(tree)

@@ -125,7 +125,7 @@ _OF_SHARED = (
 _OF_EVERY_RUN = (
     *("availability_*", "blind_spots", "builds", "client_errors", "crash_*", "degradation"),
     *("exit_reports", "expected_exits", "faults", "forced_stops", "logs*", "many_blocks"),
-    *("objectives*", "raising_clients", "stats*", "total_loss", "values", "waits_for_settling"),
+    *("objectives*", "raising_clients", "stats*", "total_loss", "waits_for_settling"),
 )
 _JUDGES_OF_RECOVERY = (
     *("compared_service", "failover*", "outages", "recovery", "refusals", "system_recovery"),
