@@ -85,6 +85,51 @@ def test_a_failed_read_may_be_how_the_client_says_that_nothing_is_there(result, 
     assert judge(make_run(lambda *_: False, more=reads, result=result))[0] == status
 
 
+def judge_refused_reads(*changes):
+    """Judge a run whose client may mean "no such key" when it refuses the reads of "x"."""
+    reads = [op(at, "fail", key="x", node=node) for at in range(BEGIN, END) for node in REST]
+    afterwards = [op(END + 1, f="write", key="x"), op(END + 2, key="x", result=7)]
+    return judge(make_run(lambda *_: False, more=[*changes, *reads, *afterwards], result=7))[0]
+
+
+def stored(f, key="x", at_s=1.0, then="ok"):
+    """Return a change, and a read right after it."""
+    return op(at_s, f=f, key=key), op(at_s + 0.1, then, key=key, result=7)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        stored("order"),
+        (*stored("order"), op(BEGIN + 1, "info", f="order", key="x")),
+        (*stored("write"), op(2, f="greet", key="door")),
+        (*stored("write"), op(2, f="delete", key="other")),
+        (*stored("write"), op(2, "fail", f="delete", key="x")),
+        (*stored("write"), op(END + 0.1, f="delete", key="x")),
+        (op(0.7, f="delete", key="x"), *stored("write")),
+    ],
+)
+def test_refused_reads_of_a_key_that_nothing_has_removed_leave_the_failover_unproved(changes):
+    assert judge_refused_reads(*changes) == "unknown"
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        (op(1, f="delete", key="other"), op(2, "info", f="write", key="x")),
+        (*stored("write"), op(2, f="delete", key="x")),
+        (*stored("write"), *stored("delete", "other"), op(2, f="delete", key="x")),
+        (op(0.7, "info", f="delete", key="x"), *stored("write")),
+        (op(0.7, f="delete", key="x", took_s=1), *stored("write")),
+        (*stored("write"), op(2, f="cancel", key="x")),
+        (*stored("write"), op(2, f="clear")),
+        (*stored("order"), *stored("order", at_s=2.0, then="fail")),
+    ],
+)
+def test_reads_of_a_key_that_may_be_missing_may_be_refused_throughout_a_fault(changes):
+    assert judge_refused_reads(*changes) == "valid"
+
+
 @pytest.mark.thorough
 def test_the_verdict_is_that_of_looking_at_every_kind_and_key():
     statuses = []

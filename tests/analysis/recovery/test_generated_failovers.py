@@ -160,6 +160,13 @@ def test_refused_reads_of_new_keys_do_not_pass_for_missing_keys(workload, seed):
 
 
 @pytest.mark.thorough
+def test_an_undeclared_write_does_not_excuse_a_shard_that_refuses_everything():
+    case = Case(workload="Shop", defect=Defect(symptom="refusal", shard=2), seed=29)
+    result = Failover(case=case, fault="pause").run()
+    assert result.verdicts["recovery"].status is Status.UNKNOWN
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_new_keys", [False, True])
 def test_one_node_that_serves_is_enough(has_new_keys):
     defect = Defect(symptom="error", node="n2")
