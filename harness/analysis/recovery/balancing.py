@@ -12,7 +12,8 @@ a *pool*.
 
 If a final read of a key was answered by a member of a pool of three, then three different servers
 must answer for that key. They need not be the same three, because a failover may replace members of
-the pool. If several pools apply, the largest counts.
+the pool. If several pools apply, the largest counts. A server that begins to answer only after
+another has stopped is its successor, so n2, n3, n2, n3, n1, n3, n1 shows pools of two.
 """
 
 from collections import defaultdict
@@ -21,7 +22,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from splitbrain.analysis.recovery.model import Service
+from splitbrain.analysis.recovery.kinds import LEAST_SAMPLE
+from splitbrain.analysis.recovery.model import Service, find_by_group
 from splitbrain.analysis.recovery.node_events import NodeEvents
 from splitbrain.core.columns import Booleans, Integers
 from splitbrain.core.value import Value
@@ -87,7 +89,9 @@ def _find_pools(service: Service, reads: Booleans) -> list[Pool]:
     # A fault may move the leader, so only reads between the same two fault events are compared.
     fault_times_ns = sorted(event.time_ns for _, event in service.evidence.faults or ())
     intervals = np.searchsorted(fault_times_ns, service.started_ns)
-    by_key = [service.key_codes, intervals]
+    successions_ns = _list_successions_ns(service, reads, intervals)
+    lineups = np.searchsorted(successions_ns, service.started_ns, "right")
+    by_key = [service.key_codes, intervals, lineups]
     by_client = [*by_key, service.history.process]
     pools = _find_alternating_servers(
         service, reads & _select_healthy(service), by_key, HEALTHY_RETURN_SHARE
@@ -96,6 +100,23 @@ def _find_pools(service: Service, reads: Booleans) -> list[Pool]:
 
     exempt = NodeEvents(service).exempt
     return sorted((pool - exempt for pool in pools), key=lambda pool: (-len(pool), sorted(pool)))
+
+
+def _list_successions_ns(service: Service, reads: Booleans, intervals: Integers) -> Integers:
+    """Return when a server first answered in an interval, after another's last answer in it.
+
+    Enough reads must follow to show that the other one has really stopped.
+    """
+    servers = service.history.node
+    started_ns = service.started_ns
+    stints = intervals * (len(servers.dictionary) + 1) + servers.items
+    first_ns = find_by_group(stints, np.minimum, started_ns, reads)
+    last_ns = find_by_group(stints, np.maximum, started_ns, reads)
+    first_stop_ns = find_by_group(intervals, np.minimum, last_ns, reads)
+    reads_so_far = np.cumsum(reads)
+    later_reads = find_by_group(intervals, np.maximum, reads_so_far, reads) - reads_so_far
+    is_successor = (first_ns > first_stop_ns) & (later_reads >= LEAST_SAMPLE)
+    return np.sort(started_ns[reads & is_successor & (started_ns == first_ns)])
 
 
 def _count_served_elsewhere(service: Service, reads: Booleans) -> int:

@@ -2,6 +2,7 @@
 
 import pytest
 from analysis.recovery.late_stores import make_plan
+from msgspec.structs import replace
 
 from splitbrain.core.fault import At, Fault, Schedule
 from splitbrain.runs.simulate import simulate
@@ -49,11 +50,10 @@ def test_servers_are_known_even_if_the_whole_load_ran_under_a_fault():
 
 
 @pytest.mark.thorough(after=1)
+@pytest.mark.parametrize("duration_s", [None, 0.5])
 @pytest.mark.parametrize(("before", "routes"), [("1", "2"), ("23", "13")])
-def test_a_failover_may_change_who_answers(before, routes):
-    # Only a fault event separates two pools, so n1 returns, and the routes change, after the load.
-    lasting = Fault(id="kill", kind="kill", start=At(1.5), target=["n1"])
-    run = run_store(faults=(lasting,), before=before, routes=routes)
+def test_a_failover_may_change_who_answers(before, routes, duration_s):
+    run = run_store(faults=(replace(KILL, duration_s=duration_s),), before=before, routes=routes)
     assert run.verdicts["recovery"].valid
     assert run.verdicts["eventual"].valid
 
