@@ -28,6 +28,7 @@ _FIELDS = {
 
 def service_of(*operations, faults=(KILL,), phases=PHASES, facts=(), declared=(), **fields):
     facts = {"retries": True, **declaration_facts(declared), **dict(facts)}
+    facts = {name: value for name, value in facts.items() if value is not None}
     run = timed_run(operations, faults, phases, facts=facts, **fields)
     return Service(run.history, run, 10)
 

@@ -131,6 +131,8 @@ def test_an_operation_may_touch_a_fault_without_meeting_it():
     service = service_of(*(op(at, took_s=1) for at in (1, 9, 9.5, 15, 19.5, 20)))
     assert service.period_indexes.tolist() == [0, 0, -1, -1, -1, 1]
     assert list_starts(service, service.met_no_fault) == [1, 9, 20]
+    later = service_of(op(25), op(35), faults=[KILL, fault("pause", 30, 32)])
+    assert later.period_indexes.tolist() == [1, 2]
 
 
 @pytest.mark.parametrize(("at_s", "has_success"), [(18, False), (19, True), (21, True)])
