@@ -190,6 +190,37 @@ CHECKERS = {
     ),
 }
 
+RECOVERY = Area(
+    [
+        "harness/analysis/recovery/*.py",
+        "harness/engine/controller/final/*.py",
+        "checkers/every_run/compared_service.py",
+        "checkers/every_run/failover*.py",
+        "checkers/every_run/outages.py",
+        "checkers/every_run/recovery.py",
+        "checkers/every_run/refusals.py",
+        "checkers/every_run/system_recovery.py",
+        "checkers/every_run/unrelated_failures.py",
+    ],
+    [
+        "tests/analysis/recovery/test_*.py",
+        "tests/checkers/test_client_errors.py",
+        "tests/checkers/test_failover*.py",
+        "tests/checkers/test_*outages.py",
+        "tests/checkers/test_raising_clients.py",
+        "tests/checkers/test_recovery*.py",
+        "tests/checkers/test_total_loss.py",
+        "tests/checkers/test_unavailable_keys.py",
+        "tests/checkers/test_waits_for_settling.py",
+        "tests/engine/controller/test_checks_during_load.py",
+        "tests/engine/controller/test_every_node_serves.py",
+        "tests/engine/controller/test_service_watch.py",
+        "tests/engine/controller/test_waiting_for_*.py",
+        "tests/workloads/test_final_reads.py",
+    ],
+    ["--quick"],
+)
+
 AREAS = {
     "verdicts": Area(_VERDICT_SOURCES, _VERDICT_TESTS, ["--quick"]),
     # Most tests of steps simulate a whole run, so the thorough ones count too.
@@ -234,5 +265,6 @@ AREAS = {
         ],
     ),
     **CHECKERS,
+    "recovery": RECOVERY,
 }
 """By name; "checkers" chooses all that begin with "checkers/". A file counts in its last area."""
