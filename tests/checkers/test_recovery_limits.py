@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import msgspec
 import pytest
-from analysis.recovery.made_services import BUG, list_starts, series, service_of, stopped
+from made_services import BUG, list_starts, series, service_of, stopped
 from timed_runs import NODES, fault, ns, op
 
 from splitbrain.analysis.recovery.absences import Absence
@@ -419,3 +419,20 @@ def test_new_keys_that_fail_one_after_another_prove_no_dead_shard():
     (verdict,) = judge_failover(*served_keys(), *late("." * 29, 11.9, key="a"), *streaks)
     assert "on 9 keys in turn (0, ...)" in verdict.reasons[0]
     assert "keeps its keys for longer" in verdict.reasons[0]
+
+
+@pytest.mark.parametrize(("worked_s", "count"), [(8, 1), (9, 1), (9.5, 0), (41, 0)])
+def test_only_a_kind_that_worked_before_an_absence_has_to_fail_over(worked_s, count):
+    load = series(worked_s, "." * 60, step_s=0, took_s=1)
+    service = service_of(*load, op(41), *series(11, "x" * 20, nodes=REST), faults=[LONG_KILL])
+    found = failover_outages.find_outages(service, "read", AWAY, during(service), least_ns=0)
+    assert len([*found]) == count
+
+
+def test_a_damaged_node_that_is_also_away_still_counts_as_lost():
+    damage = [
+        fault("corruption", 5 + n, 6 + n, [node], effects={"damages-files": [node]})
+        for n, node in enumerate(("n1", "n2"))
+    ]
+    assert judge_failover(*late("x" * 20, 11), faults=damage[:1])[-1].status == "invalid"
+    assert judge_failover(*late("x" * 20, 11), faults=damage) == []

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from analysis.recovery.made_services import BUG, KILL, list_starts, open_outage, series, service_of
+from made_services import BUG, KILL, list_starts, open_outage, series, service_of
 from timed_runs import fault, ns, op
 
 from splitbrain.analysis.recovery import legacy_outages

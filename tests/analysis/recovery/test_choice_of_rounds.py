@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock, patch
 
 import pytest
-from analysis.recovery.made_services import series, service_of
+from made_services import series, service_of
 from timed_runs import ns, op
 
 from splitbrain.engine.controller.final import final_phase

@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 import pytest
-from analysis.recovery.made_services import BUG, KILL, open_outage, series, service_of, stopped
+from made_services import BUG, KILL, open_outage, series, service_of, stopped
 from timed_runs import fault, ns, op
 
 from splitbrain.analysis.recovery import doubts
 from splitbrain.analysis.recovery.chance import Shares, Tally
 from splitbrain.analysis.recovery.exemptions import Circumstances
-from splitbrain.analysis.recovery.model import QuietPeriod
+from splitbrain.analysis.recovery.model import NEVER, QuietPeriod
 from splitbrain.core.operation import Function
 from splitbrain.core.rules import Rule
 
@@ -292,3 +292,12 @@ def test_a_key_must_fail_at_every_node_that_serves_other_keys():
     )
     assert "may be full" in find(*fail(60), outage=KEY, faults=[])
     assert find(*fail(50), outage=KEY, faults=[]) == "no doubt"
+
+
+@pytest.mark.parametrize(("until_ns", "text"), [(ns(40), "daemon exited"), (NEVER, "no doubt")])
+def test_an_earlier_exit_explains_only_an_outage_before_the_last_fault(until_ns, text):
+    service = service_of(*HEALTHY, *fail())
+    run = Circumstances(service)
+    run.nodes.exited = {"n2"}
+    outage = replace(open_outage(service, "write"), period=QuietPeriod("kill-10", ns(20), until_ns))
+    assert text in (doubts.find_doubt(run, outage) or "no doubt")

@@ -3,7 +3,7 @@
 from unittest.mock import Mock
 
 import pytest
-from analysis.recovery.made_services import series, service_of
+from made_services import series, service_of
 from timed_runs import NODES, ns
 
 from splitbrain.analysis.recovery.probes import Probe

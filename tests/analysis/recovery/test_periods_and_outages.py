@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from analysis.recovery.made_services import (
+from made_services import (
     KILL,
     list_starts,
     open_outage,

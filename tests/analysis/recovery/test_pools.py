@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from analysis.recovery.made_services import service_of
+from made_services import service_of
 from timed_runs import fault, ns, op
 
 from splitbrain.analysis.recovery.balancing import find_partly_read_keys

@@ -4,10 +4,11 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from analysis.recovery.made_services import BUG, list_starts, open_outage, series, service_of
+from made_services import BUG, list_starts, open_outage, series, service_of
 from timed_runs import ns, op
 
 from splitbrain.analysis.recovery import refusals
+from splitbrain.analysis.recovery.exemptions import Circumstances, find_exemption
 from splitbrain.analysis.recovery.locks import find_stuck_locks
 from splitbrain.analysis.recovery.raising_clients import (
     faults_explain_exceptions,
@@ -312,3 +313,16 @@ def test_faults_explain_only_ordinary_exceptions_that_met_them(at_s, error, opti
         faults_explain_exceptions(raising(op(1), op(at_s, "info", error=error), **options).evidence)
         == explains
     )
+
+
+@pytest.mark.parametrize(("declared", "is_excused"), [([ORDER], True), ([], False)])
+def test_only_a_declaration_makes_plain_refusals_proper(declared, is_excused):
+    service = service_of(
+        *orders(1, "." * 50, step_s=0.01),
+        *orders(5, "x" * 30),
+        *orders(31, "xxx"),
+        declared=declared,
+    )
+    assert (
+        find_exemption(Circumstances(service), open_outage(service, "order")) is not None
+    ) == is_excused

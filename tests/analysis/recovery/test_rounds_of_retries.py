@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from analysis.recovery.made_services import KILL, series, service_of, stopped
+from made_services import KILL, series, service_of, stopped
 from timed_runs import NODES, ns, op
 
 from splitbrain.analysis.recovery.checklist import Checklist

@@ -4,7 +4,7 @@ from collections import Counter
 
 import numpy as np
 import pytest
-from analysis.recovery.made_services import KILL, list_starts, open_outage, series, service_of
+from made_services import KILL, list_starts, open_outage, series, service_of
 from timed_runs import NODES, fault, ns, op
 
 from splitbrain.analysis.recovery import probes, servers
