@@ -134,6 +134,7 @@ class SharedClusters:
             yield
         except ENDS_OF_SESSION as error:  # no report follows
             self._end_all(error)
+            self._hand_over_runs(item)
             raise
         finally:
             self._test.is_running = False
