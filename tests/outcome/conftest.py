@@ -3,6 +3,7 @@
 import warnings
 from collections import defaultdict
 from textwrap import dedent
+from types import ModuleType
 
 import pytest
 from fake_runs import FakeRuns
@@ -36,18 +37,13 @@ _OPTIONS = (
 class Session:
     """What a session has reported, by the name of a test without "test_"."""
 
-    def __init__(self, runs):
-        self._runs = runs
+    def __init__(self):
         self.outcomes = {}
         """Such as "passed", or "passed, teardown failed"."""
         self.texts = defaultdict(str)
         self.entries = defaultdict(list)
         self.warnings = defaultdict(list)
         self.exit_code = None
-
-    @pytest.fixture(scope="session")
-    def runs(self):
-        return self._runs
 
     def pytest_runtest_logreport(self, report):
         name = report.nodeid.rpartition("::test_")[2]
@@ -83,15 +79,18 @@ def run_pytest(runs, tmp_path, monkeypatch):
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     monkeypatch.setattr(SuiteCollector, "_has_news", lambda *_: False)  # its page takes longest
 
+    fixtures = ModuleType("fake_fixtures")
+    fixtures.runs = pytest.fixture(lambda: runs, scope="session", name="runs")
+
     def run(source, *options, prelude="", folder=".", plugins=()):
         # Python imports a name only once.
         file = project / folder / f"test_{abs(hash(tmp_path))}.py"
         file.write_text(_PRELUDE + prelude + dedent(source))
-        session = Session(runs)
+        session = Session()
         arguments = [*_OPTIONS, f"--basetemp={tmp_path / 'temporary'}", *options, str(file)]
         with warnings.catch_warnings():
             warnings.resetwarnings()
-            session.exit_code = pytest.main(arguments, plugins=[session, *plugins])
+            session.exit_code = pytest.main(arguments, plugins=[session, fixtures, *plugins])
         return session
 
     return run

@@ -1,9 +1,13 @@
 """Which of the tests that share a cluster gets its verdict, and when the cluster ends."""
 
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import BeginTest, Checkpoint, End
+from splitbrain.pytest_plugin.shared_block import find_definition
 
 PRELUDE = """
 DOUBT = CheckpointResult(doubts={"faults": "nothing was tested"})
@@ -488,3 +492,22 @@ def test_a_session_that_ends_early_still_judges_its_clusters(
     assert session.exit_code == code
     assert ("failed" in session.outcomes["first"]) is (harm and not fixtures)
     assert [run.is_over for run in runs] == [True]
+
+
+def test_a_guard_of_a_checkpoint_fails_its_test_but_replaces_no_error(share):
+    source = """
+        def test_passes(cluster, runs): runs[-1].guards = ("odd",)
+        def test_fails(cluster, runs):
+            runs[-1].guards = ("odd",)
+            raise KeyError("my own")
+    """
+    session = share(source, "--splitbrain-strict")
+    assert session.outcomes == {"passes": "failed", "fails": "failed"}
+    assert "GuardWarning: odd" in session.texts["passes"]
+    assert "KeyError: 'my own'" in session.texts["fails"]
+
+
+@pytest.mark.parametrize(("index", "number"), [(None, 1), (0, 1), (5, 6), (6, 7)])
+def test_a_verdict_without_a_line_is_shown_at_the_definition_of_its_test(index, number):
+    item = SimpleNamespace(location=("", index, ""), path=Path("tests/test_it.py"), name="test_it")
+    assert str(find_definition(item)) == f"test_it.py:{number}"

@@ -45,6 +45,8 @@ class FakeRun:
     """Further ones of its result."""
     checkpoint: CheckpointResult = field(default_factory=CheckpointResult)
     """What each checkpoint finds."""
+    guards: tuple[str, ...] = ()
+    """Those that the next answer brings."""
     failing: tuple[type, ...] = ()
     """The kinds of steps that fail."""
     ending: tuple[type, ...] = ()
@@ -79,7 +81,8 @@ class FakeRun:
                 if isinstance(step, self.failing):
                     test.answer(Answer("it has failed", StepStatus.FAILED, call=call.id))
                 else:
-                    test.answer(Answer(call=call.id, nodes=("n1",), value=self._take(step)))
+                    value, guards, self.guards = self._take(step), self.guards, ()
+                    test.answer(Answer(call=call.id, nodes=("n1",), value=value, guards=guards))
                 if isinstance(step, End) and not step.has_epilogue:
                     break
 
