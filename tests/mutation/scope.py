@@ -221,6 +221,58 @@ RECOVERY = Area(
     ["--quick"],
 )
 
+OUTCOME = Area(
+    [
+        # What makes a user's test pass or fail.
+        "harness/pytest_plugin/guards.py",
+        "harness/pytest_plugin/lost_errors.py",
+        "harness/pytest_plugin/outcome.py",
+        "harness/pytest_plugin/recording.py",
+        "harness/pytest_plugin/results.py",
+        "harness/pytest_plugin/runner.py",
+        "harness/pytest_plugin/shared_*.py",
+        "harness/pytest_plugin/trials.py",
+        "harness/pytest_plugin/unfinished.py",
+        "harness/pytest_plugin/unseen_results.py",
+        "harness/pytest_plugin/steps/block.py",
+        "harness/pytest_plugin/steps/conditions.py",
+        "harness/pytest_plugin/steps/handle.py",
+        "harness/pytest_plugin/steps/outcomes.py",
+        "harness/pytest_plugin/steps/thread_errors.py",
+        "harness/util/watched.py",
+        # What makes a step, or a test's part of a shared run, fail or unknown.
+        "harness/engine/controller/script/checkpoints.py",
+        "harness/engine/controller/script/idle_faults.py",
+        "harness/engine/controller/script/part_*.py",
+        "harness/engine/controller/script/player.py",
+        "harness/engine/controller/script/service_sample.py",
+        "harness/engine/verdicts/parts.py",
+        # What combines verdicts.
+        "harness/core/exit_code.py",
+        "harness/core/verdict.py",
+        "harness/engine/verdicts/judge.py",
+        "harness/engine/verdicts/lost_evidence.py",
+        "harness/engine/verdicts/missing_data.py",
+        "harness/engine/verdicts/overload.py",
+        "harness/engine/verdicts/rule_steps.py",
+    ],
+    [
+        "tests/outcome/test_*.py",
+        "tests/test_truth_of_results.py",
+        "tests/core/test_severity.py",
+        "tests/core/test_verdict_laws.py",
+        "tests/engine/verdicts/test_gaps.py",
+        "tests/engine/verdicts/test_judging.py",
+        "tests/engine/verdicts/test_one_connection.py",
+        "tests/engine/verdicts/test_overload.py",
+        "tests/engine/verdicts/test_verdict_limits.py",
+        "tests/steps/test_block_endings.py",
+        "tests/steps/test_checkpoints_of_a_block.py",
+        "tests/steps/test_guards_of_steps.py",
+    ],
+    ["-p", "splitbrain.pytest_plugin", "--timeout=30"],  # a mutant may wait for ever
+)
+
 AREAS = {
     "verdicts": Area(_VERDICT_SOURCES, _VERDICT_TESTS, ["--quick"]),
     # Most tests of steps simulate a whole run, so the thorough ones count too.
@@ -266,5 +318,6 @@ AREAS = {
     ),
     **CHECKERS,
     "recovery": RECOVERY,
+    "outcome": OUTCOME,
 }
 """By name; "checkers" chooses all that begin with "checkers/". A file counts in its last area."""
