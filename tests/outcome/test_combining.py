@@ -34,7 +34,7 @@ from splitbrain.core.verdict import (
 from splitbrain.engine.controller.experiment import MissingData
 from splitbrain.engine.verdicts.case import Case
 from splitbrain.engine.verdicts.client_fit import LEAST_OPERATIONS
-from splitbrain.engine.verdicts.judge import judge_all, judge_run, with_late_failure
+from splitbrain.engine.verdicts.judge import judge_all, judge_run, overall, with_late_failure
 from splitbrain.engine.verdicts.lost_evidence import (
     find_missing_checkers,
     limit_stored_verdicts,
@@ -121,7 +121,7 @@ def test_a_run_that_ended_early_is_unknown_unless_it_has_an_anomaly(fields, text
 def test_a_run_is_valid_only_if_something_was_checked_and_it_was_stored():
     facts = {TRANSCRIPT: Transcript().to_value()}
     result = judge(Fixed(figures()), Fixed(valid()), evidence=Evidence(facts=facts))
-    assert (result.status, result.rules) == ("valid", ())
+    assert (result.status, overall(result.verdicts), result.rules) == ("valid", "valid", ())
     assert [it.rule for it in judge(Fixed(figures())).rules] == ["nothing-checked"]
     late = with_late_failure(with_late_failure(result, "first"), "second")
     assert (late.status, late.failure, len(late.rules)) == ("unknown", "first", 1)

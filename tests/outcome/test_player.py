@@ -409,3 +409,10 @@ def test_only_a_file_that_is_put_may_change_a_daemon(stage):
     for kind in (GetFile, PutFile):
         stage.take(MagicMock(spec=kind, node="n1"))
         assert stage.player._daemons.note_file.called is (kind is PutFile)
+
+
+@pytest.mark.parametrize("status", StepStatus)
+def test_a_replay_repeats_every_step_that_was_not_refused(stage, status):
+    stage.faults.await_fault = give(Answer(status=status))
+    stage.take(AwaitFault("kill-1"))
+    assert (stage.player._records[0].call is None) is (status is StepStatus.REFUSED)
