@@ -137,7 +137,7 @@ fuzz-ci:
 # Its tools get a folder of their own, since nothing else needs them.
 build/mutate/.installed: constraints.txt | install
 	@rm -rf build/mutate
-	@$(BIN)/python -m pip install --quiet --constraint constraints.txt --target build/mutate cosmic-ray coverage
+	@$(BIN)/python -m pip install --quiet --constraint constraints.txt --target build/mutate cosmic-ray
 	@touch $@
 
 .PHONY: mutate

@@ -80,7 +80,7 @@ def _behaviour(source: str) -> str | None:
         return None
     tree = ast.parse(source)
     for node in ast.walk(tree):
-        for field in {"annotation", "returns"}.intersection(node._fields):
+        for field in {"annotation", "bound", "returns"}.intersection(node._fields):
             setattr(node, field, None)
         if isinstance(node, ast.TypeAlias):
             node.value = ast.Constant(None)
