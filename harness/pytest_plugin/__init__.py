@@ -25,7 +25,7 @@ import pytest
 
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.core.errors import HarnessError
-from splitbrain.pytest_plugin import guards, repeats
+from splitbrain.pytest_plugin import guards, repeats, worker_network
 from splitbrain.pytest_plugin.cluster_option import (
     OPTION,
     define_short_option,
@@ -135,6 +135,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(config.stash.setdefault(UNSEEN, UnseenResults()))
     config.pluginmanager.register(SuiteCollector(config))
     config.pluginmanager.register(sites)
+    config.pluginmanager.register(worker_network)
     config.pluginmanager.register(OutputPlugin())
     config.pluginmanager.register(config.stash.setdefault(guards.HOOKS, guards.GuardHooks()))
     sweeping.configure(config)

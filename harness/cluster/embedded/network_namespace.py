@@ -90,6 +90,20 @@ def leave_program_network() -> None:
     _program = None
 
 
+def name_machine_network() -> str | None:
+    """Return a path by which a child can open the machine's network, if we have left it."""
+    if _program is None or not is_program_private():
+        return None
+    return f"/proc/{_program.pid}/fd/{_program.outside}"
+
+
+def use_machine_network(path: str) -> None:
+    """Take the network that a private parent has named for the machine's, in place of its own."""
+    if _program is not None:
+        with closing(_open_network(path)) as outside:
+            os.dup2(outside, _program.outside, inheritable=False)
+
+
 def fork_program() -> int:
     """Fork a child that continues as this program, in its network; return what `os.fork` does."""
     child = os.fork()
