@@ -29,7 +29,7 @@ from splitbrain.checkers.shared.numbering import number_column, rank_densely
 from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.checkers.shared.positions import running_maximum
 from splitbrain.core.columns import Booleans, Integers
-from splitbrain.core.history import OK_CODE, OPEN, History
+from splitbrain.core.history import OK_CODE, History
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 
@@ -151,7 +151,7 @@ class _WriteOrder:
 
 def mask_successful(history: History) -> Booleans:
     """Return which operations have completed with the outcome ok."""
-    is_successful: Booleans = (history.outcome == OK_CODE) & (history.complete_index != OPEN)
+    is_successful: Booleans = history.outcome == OK_CODE
     return is_successful
 
 

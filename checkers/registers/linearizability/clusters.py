@@ -33,7 +33,7 @@ from splitbrain.checkers.shared.numbering import (
 )
 from splitbrain.checkers.shared.positions import KeyWindows
 from splitbrain.core.columns import Booleans, Integers, expand_ranges
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OPEN, History
+from splitbrain.core.history import FAIL_CODE, INFO_CODE, History
 from splitbrain.core.value import Value
 
 _READ, _WRITE, _CAS, _OTHER = range(4)
@@ -80,7 +80,7 @@ def group_by_kind(history: History, model: Model, initial: Value) -> RowsByKind:
     """Group the rows of a history by kind."""
     kind = _classify_rows(history)
     not_failed = history.outcome != FAIL_CODE
-    pending = (history.outcome == INFO_CODE) | (history.complete_index == OPEN)
+    pending = history.outcome == INFO_CODE
     may_be_applied = pending | history.applied
 
     is_read = not_failed & (kind == _READ)

@@ -33,7 +33,7 @@ from splitbrain.checkers.registers.porcupine.process import (
     Partition,
 )
 from splitbrain.checkers.shared.observations import split_cas_argument
-from splitbrain.core.history import FAIL_CODE, INFO_CODE, OPEN, History
+from splitbrain.core.history import FAIL_CODE, INFO_CODE, History
 from splitbrain.core.value import Value, canonical
 
 UNSEEN = "unseen operations of unknown outcome"
@@ -146,7 +146,7 @@ class Encoder:
         argument = history.argument.value(row)
         call = int(history.invoke_index[row]) - first_index
         ended = int(history.complete_index[row])
-        return_ = PENDING if outcome == INFO_CODE or ended == OPEN else ended - first_index
+        return_ = PENDING if outcome == INFO_CODE else ended - first_index
 
         if f == "cas":
             old, new = (
