@@ -202,8 +202,25 @@ def test_agrees_with_the_definition(checker):
         assert accused == {key: end for key, end in wrong.items() if end != "unproved"}, seed
         assert verdict.valid == (not wrong and "right" in ends.values()), seed
         assert {*checker.keys_to_read_again(evidence)} == {*wrong}, seed
+        assert verdict.stats.get("keys", 0) == sum(end != "unread" for end in ends.values()), seed
+        unproved = [*wrong.values()].count("unproved")
+        assert (f"the last reads of {unproved} key" in str(verdict.reasons)) == bool(unproved), seed
+        for item in verdict.anomalies:
+            own = [it for it in operations if it.key == item.operations[0].key]
+            last_write = [it for it in own if it.f != "read" and it.took_effect][-1:]
+            shown = [it for it in item.operations if it.f != "read"]
+            assert shown == last_write * (item.name == "lost-write"), seed
+            assert all(it in own for it in item.operations), seed
+            is_excluded = "nothing deleted the key" in item.explanation
+            assert is_excluded == (bool(shown) and not checker.linearizable_writes), seed
         covered.update(ends.values())
     assert len(covered) == 5
+
+
+@pytest.mark.parametrize(("early_ns", "expected"), [(1, "unknown"), (0, "lost-write")])
+def test_an_answer_is_due_exactly_the_bound_after_the_last_write(early_ns, expected):
+    read = at(5 + BOUND, "read")
+    assert found(run_of([*WRITES, replace(read, start_ns=read.start_ns - early_ns)])) == expected
 
 
 def test_new_runs_compare_every_key_at_every_node(monkeypatch):

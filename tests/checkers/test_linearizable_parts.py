@@ -34,7 +34,7 @@ from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("error")]
 
 MODEL = CasRegister()
 PHRASES = Phrases()

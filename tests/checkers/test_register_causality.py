@@ -7,7 +7,7 @@ from random import Random
 
 import numpy as np
 import pytest
-from register_histories import begin, end, histories, is_setter, seen, written
+from register_histories import begin, end, histories, is_setter, one_by_one, seen, written
 from scaling import scaled
 
 from splitbrain.checkers.registers import seen_sessions
@@ -32,7 +32,7 @@ from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("error")]
 
 
 def match_literally(rows):
@@ -104,6 +104,15 @@ def test_each_read_is_matched_to_the_only_origin_of_its_value(monkeypatch, is_un
         assert [*accesses.thin_air] == unwritten
         unused = Counter(name_unused(it) for at, it in enumerate(rows) if at not in certain)
         assert accesses.unused == unused
+
+
+@pytest.mark.parametrize("result", [None, True, False, 1, "a", [1]])
+def test_a_refused_compare_and_set_is_a_read_if_it_returned_a_value(result):
+    write, refused = one_by_one(("write", result), ("cas", [7, 8]))
+    accesses = match_reads(History.of([write, replace(refused, applied=False, result=result)]), 0)
+    is_read = not isinstance(result, bool | None)
+    assert accesses.source.tolist() == [NO_SOURCE] + [0] * is_read
+    assert accesses.unused == ({} if is_read else {"refused compare-and-sets": 1})
 
 
 def name_unused(operation):
@@ -200,6 +209,27 @@ def test_clocks_and_paths_are_those_of_the_transitive_closure():
             assert path[:1] + path[-1:] == [earlier, later] * follows
             for one, other in pairwise(path):
                 assert one in (*it.in_session[other], it.source.get(other))
+
+
+def test_bits_are_freed_after_their_last_successor_unless_they_are_of_a_write():
+    carries_bits = np.array([True, True, True, False, True, True])
+    tails, heads, writes = np.array([0, 1, 1]), np.array([1, 2, 5]), np.array([0])
+    slots, after = ancestry._plan_freeing(carries_bits, tails, heads, writes)
+    assert [*zip(slots[:4], after[:4], strict=True)] == [(2, 2), (4, 4), (1, 5), (5, 5)]
+    assert min(after[4:]) >= len(carries_bits) + ancestry.BITS
+
+
+def test_a_query_looks_further_back_once_a_skipped_write_may_follow_its_source():
+    """Concurrent writes precede two reads, which returned two of them."""
+    for writes in range(2, 7):
+        nodes = np.arange(writes + 2)
+        edges = np.tile(nodes[:writes], 2), np.repeat(nodes[writes:], writes)
+        key = np.zeros_like(nodes)
+        for first, second in combinations(range(writes), 2):
+            missed = ancestry.Ancestry(edges, nodes).find_missed(
+                (nodes[:writes], key[:writes]), (nodes[writes:], key[:2]), np.array([first, second])
+            )
+            assert {(0, second), (1, first)} <= {*zip(*missed, strict=True)}
 
 
 def test_an_edge_is_useful_unless_an_earlier_one_between_its_sessions_implies_it():

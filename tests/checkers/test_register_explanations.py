@@ -33,6 +33,8 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 from splitbrain.core.verdict import Anomaly
 
+pytestmark = pytest.mark.filterwarnings("error")
+
 MODEL = CasRegister()
 PHRASES = Phrases()
 CHECKERS = (

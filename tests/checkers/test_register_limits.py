@@ -35,6 +35,8 @@ from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 from splitbrain.core.verdict import Status
 
+pytestmark = pytest.mark.filterwarnings("error")
+
 STALE = ("write", 1), ("write", 2), ("read", 1)
 
 

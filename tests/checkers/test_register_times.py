@@ -12,6 +12,7 @@ from splitbrain.checkers.registers.causal_order.reads_from import INITIAL, match
 from splitbrain.checkers.registers.real_time import (
     count_new_old_inversions,
     estimate_write_order,
+    find_best_before,
     find_future_reads,
     find_stale_reads,
     measure_spans,
@@ -29,7 +30,7 @@ from splitbrain.checkers.shared.phrases import Phrases
 from splitbrain.core.evidence import from_history
 from splitbrain.core.history import History
 
-pytestmark = pytest.mark.thorough
+pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("error")]
 
 PHRASES = Phrases()
 
@@ -70,6 +71,21 @@ def test_spans_keep_the_order_of_events_between_0_and_the_limit():
             ]
         packed = [spans.pack(key, at) for key in range(4) for at in range(spans.limit + 1)]
         assert packed == [*range(len(packed))]
+
+
+def test_the_best_candidate_before_a_read_has_the_highest_score_of_its_key():
+    rng = Random(0)
+    for case in map(Matched, histories(60, 20)):
+        spans = measure_spans(case.accesses)
+        entries = np.arange(len(case.entries))
+        writes = np.array(case.writes[: rng.choice([0, 99, 99])], np.int64)
+        score = np.array(rng.sample(range(len(entries)), len(entries)), np.int64)
+        found = find_best_before(spans, entries, writes, spans.end[writes], score[writes])
+        for at, best in enumerate(zip(*found, strict=True)):
+            before = [
+                it for it in writes if it in case.writes_of(at) and case.end[it] < case.begin[at]
+            ]
+            assert best == max(((score[it], it) for it in before), default=(-1, -1))
 
 
 def test_stale_reads_future_reads_and_inversions_are_those_of_their_definitions():
