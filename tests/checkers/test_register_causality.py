@@ -211,6 +211,14 @@ def test_clocks_and_paths_are_those_of_the_transitive_closure():
                 assert one in (*it.in_session[other], it.source.get(other))
 
 
+def test_a_step_in_a_session_is_free_and_one_to_a_reader_costs_1():
+    for it in acyclic(30):
+        graph = it.past.build_graph()
+        expected = [(before[-1], at, 0) for at, before in enumerate(it.in_session) if before]
+        expected += [(source, read, 1) for read, source in it.source.items() if source != INITIAL]
+        assert sorted(zip(graph.tail, graph.head, graph.cost, strict=True)) == sorted(expected)
+
+
 def test_bits_are_freed_after_their_last_successor_unless_they_are_of_a_write():
     carries_bits = np.array([True, True, True, False, True, True])
     tails, heads, writes = np.array([0, 1, 1]), np.array([1, 2, 5]), np.array([0])

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from register_histories import on_many_keys, one_by_one
+from session_histories import sessions
 
 from splitbrain.checkers.registers import linearizable, sequential
 from splitbrain.checkers.registers.causal import Causal
@@ -14,6 +15,7 @@ from splitbrain.checkers.registers.linearizability import (
     longest_order,
     register_search,
     searches,
+    version_route,
 )
 from splitbrain.checkers.registers.linearizability.append_diagnosis import AppendCase
 from splitbrain.checkers.registers.linearizability.encoding import Encoder
@@ -26,7 +28,7 @@ from splitbrain.checkers.registers.linearizability.register_search import (
 from splitbrain.checkers.registers.linearizable import Linearizable
 from splitbrain.checkers.registers.models import KeyedStore, Register
 from splitbrain.checkers.registers.porcupine.process import Answer, Request
-from splitbrain.checkers.registers.register_keys import select_registers
+from splitbrain.checkers.registers.register_keys import _holds_list, select_registers
 from splitbrain.checkers.registers.regular import Regular
 from splitbrain.checkers.registers.staleness import Staleness
 from splitbrain.checkers.shared.phrases import Phrases
@@ -132,6 +134,60 @@ def test_the_last_ten_writes_in_between_are_listed_or_k_of_them(k, listed):
     rows = one_by_one(*(("write", it) for it in range(15)), ("read", 0))
     (anomaly,) = check(Staleness(k=k), rows).anomalies
     assert anomaly.operations == (rows[0], *rows[-listed - 1 :])
+
+
+@pytest.mark.parametrize("values", [[1, None], [[], [1], None, [1, 2]], [[], [1], None, "[", 1]])
+def test_only_a_list_with_elements_counts_as_a_list_in_any_form_of_column(values):
+    column = History.of(one_by_one(*(("read", it) for it in values))).result
+    assert _holds_list(column).tolist() == [it in ([1], [1, 2]) for it in values]
+
+
+@pytest.mark.parametrize("keys", [1, 10, 11])
+def test_reads_that_only_versions_prove_stale_are_shown_for_ten_keys(keys):
+    rows = on_many_keys(keys, *STALE)
+    for at in range(0, len(rows), 3):
+        older, newer, read = rows[at : at + 3]
+        rows[at : at + 3] = [
+            replace(older, complete_index=newer.invoke_index, version=1),
+            replace(newer, invoke_index=older.complete_index, version=2),
+            replace(read, version=1),
+        ]
+    assert [[*it.operations] for it in check(Linearizable(), rows).anomalies] == [
+        rows[3 * key : 3 * key + 3] for key in range(min(keys, 10))
+    ]
+
+
+@pytest.mark.parametrize("limit", [2, 3, 4])
+@pytest.mark.parametrize(
+    ("name", "f", "value"),
+    [("_MAX_REPLAYED", "write", 1), ("_MAX_REPLAYED_WITH_APPENDS", "append", [1, 1])],
+)
+def test_a_key_is_replayed_by_versions_up_to_a_length(monkeypatch, limit, name, f, value):
+    monkeypatch.setattr(version_route, name, limit)
+    rows = [replace(it, version=it.process) for it in one_by_one((f, 1), (f, 1), ("read", value))]
+    assert check(Linearizable(), rows).stats["route"] == ("versions" if limit >= 3 else "search")
+
+
+@pytest.mark.parametrize("tries", [0, 1, 2])
+def test_each_try_to_shrink_a_proof_gets_a_twentieth_of_the_budget(monkeypatch, tries):
+    budgets = []
+    # Two passes and the removal of everything count as tries too, but need no search.
+    monkeypatch.setattr(sequential, "_REDUCTION_TRIES", 3 + tries)
+    monkeypatch.setattr(sequential, "_has_no_order", lambda _, budget: budgets.append(budget))
+    check(sequential.Sequential(budget=1010), sessions("w x 1, r y - \n w y 2, r x -"))
+    assert budgets == [50] * tries
+
+
+def test_a_sequential_search_begins_with_ten_steps_for_each_operation(monkeypatch):
+    budgets = []
+
+    def give_up(_, budget):
+        budgets.append(budget)
+        raise sequential.GaveUpError
+
+    monkeypatch.setattr(sequential, "find_refutation", give_up)
+    verdict = check(sequential.Sequential(budget=1003), sessions("w x 1, r y - \n w y 2, r x -"))
+    assert (verdict.status, budgets) == (Status.UNKNOWN, [40, 1043])
 
 
 def test_the_smallest_limits_are_accepted():
