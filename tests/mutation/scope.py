@@ -108,9 +108,9 @@ _VERDICT_TESTS = (
 
 _OF_ALL_CHECKERS = ("checker_docs", "empty_history", "no_crashes", "odd_values")
 _OF_DATA_TYPES = (
-    *("accounts*", "bank", "cart", "comments", "counter*", "delivery", "final_state", "leases"),
+    *("accounts*", "bank", "cart", "comments", "counter*", "delivery", "final_state*", "leases"),
     *("hidden_violations", "log", "log_transactions", "monotonic*", "mutex", "propagation*"),
-    *("queue*", "set*", "stream", "watch*"),
+    *("queue*", "set*", "stream", "watch*", "data_type_limits", "log_proofs"),
 )
 _OF_REGISTERS = (
     *("anomaly_names", "blame", "causal*", "deletions", "disguised_histories", "eventual"),
@@ -120,7 +120,7 @@ _OF_REGISTERS = (
 _OF_SHARED = (
     *("compose", "final_view", "history_resets", "minimize*", "numbering", "plain_values"),
     *("positions", "shapes", "registers_of_others", "collected_anomalies", "key_batches"),
-    "phrases",
+    *("phrases", "shared_parts"),
 )
 _OF_EVERY_RUN = (
     *("availability_*", "blind_spots", "builds", "client_errors", "crash_*", "degradation"),
@@ -186,7 +186,9 @@ CHECKERS = {
         "engine/verdicts/test_verdict_limits.py",
     ),
     "checkers/transactions": _checkers_in(
-        "transactions", ["bank", "comments", "monotonic*"], "checkers/transactions/test_*.py"
+        "transactions",
+        ["bank", "comments", "data_type_limits", "monotonic*"],
+        "checkers/transactions/test_*.py",
     ),
 }
 
