@@ -221,7 +221,7 @@ class Registers:
             text = "{0} read {value} in key {key}, after it had read or written another value there"
             yield self.build_anomaly("internal", text, read)
 
-        self_reads = np.flatnonzero((sources.writer == reads.txn) & (sources.entry >= 0))
+        self_reads = np.flatnonzero(sources.writer == reads.txn)
         is_before_write = writes.index[sources.entry[self_reads]] > reads.index[self_reads]
         for read in self_reads[is_before_write][:MAX_ANOMALIES]:
             text = "{0} read {value} in key {key} before it wrote that itself"
