@@ -100,3 +100,16 @@ def test_a_counter_ends_between_its_least_and_its_greatest_sum(initial):
 )
 def test_an_operation_changes_each_of_its_keys_by_its_amount(f, argument, result, steps):
     assert [*split_operation(at(0, 1, f, argument, result, key="k"))] == [Step(*it) for it in steps]
+
+
+@pytest.mark.parametrize("only_divergence", [False, True])
+@pytest.mark.parametrize(("first", "name"), [([1, 2, 3], "diverged-replicas"), ([1], "lost-write")])
+def test_keys_that_are_wrong_at_all_nodes_may_be_left_to_another_checker(
+    first, name, only_divergence
+):
+    answers = [(DUE, "n1", first), (DUE + 2, "n2", [1])]
+    reads = [at(n, n + 1, "read", None, it, node=node, key="k") for n, node, it in answers]
+    checker, evidence = FinalState("set", only_divergence), evidence_of([*ADDS, *reads], final=10)
+    is_reported = name == "diverged-replicas" or not only_divergence
+    assert [it.name for it in checker.check(evidence).anomalies] == [name] * is_reported
+    assert checker.keys_to_read_again(evidence) == ["k"] * is_reported

@@ -272,3 +272,15 @@ def test_a_cycle_of_transactions_shows_each_send_with_the_poll_of_its_value(size
     assert (cycle.name, cycle.operations) == ("G1c", tuple(rows))
     assert cycle.explanation.endswith("come first: " + "; ".join(steps))
     assert Log().check(evidence_of(rows)).status is Status.VALID
+
+
+@pytest.mark.parametrize("sends", [1, 2, 3])
+@pytest.mark.parametrize("copies", [1, 2, 3])
+def test_a_value_is_duplicated_only_if_it_appears_more_often_than_it_was_sent(sends, copies):
+    rows = [send(2 * n, "a", None, outcome=Outcome.INFO) for n in range(sends)]
+    rows += [
+        send(10, "a", None, outcome=Outcome.FAIL),
+        poll(12, *([n, "a"] for n in range(copies))),
+    ]
+    found = Log().check(evidence_of(rows)).anomalies
+    assert [it.name for it in found] == ["duplicate"] * (copies > sends)

@@ -7,7 +7,7 @@ import pytest
 from timed_operations import evidence_of
 from toy_store import NODES, Store, correct_evidence, store_with_deletions
 
-from splitbrain.checkers.replicas import trace
+from splitbrain.checkers.replicas import buckets, trace
 from splitbrain.checkers.replicas.convergence import Convergence
 from splitbrain.checkers.replicas.dump import Seen
 from splitbrain.checkers.replicas.durability import Durability
@@ -309,3 +309,33 @@ def test_a_stuck_replica_is_shown_with_the_positions_of_the_others():
     readings[1]["stuck_s"] = 30.0
     (found,) = compare(*readings).anomalies
     assert found.explanation.endswith("position 4 for 30 s without any fault: n1 at 9, n3 at 8")
+
+
+@pytest.mark.parametrize(
+    ("places", "name"),
+    [
+        ((0, 1), "wrong-number-of-replicas"),
+        ((0, 1, 2, 3), "wrong-number-of-replicas"),
+        ((0, 1, 1), "replicas-not-distinct"),
+        ((0, 1, 2, 2), "replicas-not-distinct"),
+        ((0, 1, 3), "wrong-replicas"),
+        ((2, 1, 0), "wrong-replicas"),
+    ],
+)
+def test_a_wrong_list_of_replicas_is_named_by_what_is_wrong_with_it(places, name):
+    store = Store(1)
+    store.write("a")
+    evidence, nodes = store.evidence(), [*dict.fromkeys([*store.replicas("a"), *NODES])]
+    evidence.dumps[nodes[0]]["cells"][0]["replicas"] = [nodes[it] for it in places]
+    assert [it.name for it in Ring().check(evidence).anomalies] == [name]
+
+
+@pytest.mark.parametrize("count", [1, 2, 3])
+def test_several_buckets_keep_fewer_records_in_memory_than_their_limit(
+    count, monkeypatch, tmp_path
+):
+    monkeypatch.setattr(buckets, "WAITING", 3)
+    records = buckets.Buckets(count, tmp_path)
+    for added in range(1, 9):
+        records.add(str(added), added)
+        assert sum(map(len, records._waiting)) == (added % 3 if count > 1 else added)

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from timed_operations import at, evidence_of, starts
 
-from splitbrain.checkers.shared import minimize, numbering, observations, positions
+from splitbrain.checkers.shared import minimize, numbering, observations, positions, shapes
 from splitbrain.checkers.shared.checker import HistoryChecker
 from splitbrain.checkers.shared.numbers import rank_numbers
 from splitbrain.checkers.shared.other_form import (
@@ -200,3 +200,50 @@ def test_minimizing_ends_at_its_limit_of_calls(limit, monkeypatch):
     evidence = evidence_of(at(2 * n, 2 * n + 1, "write", n) for n in range(20))
     found = minimize.minimize(Needs(), evidence, Needs().check(evidence).anomalies[0], lambda: True)
     assert (found.calls, found.is_minimal) == (limit, False)
+
+
+def is_number(value):
+    return value is None or type(value) in (int, float) or value == "1.5M"
+
+
+def list_items(value):
+    """Return the items of a list or a set, or None for any other value."""
+    items = value.get("#set") if isinstance(value, dict) else value
+    return items if isinstance(items, list) else None
+
+
+def is_flat(items):
+    is_keyed = len(items) == 2 and items[0] is None
+    return not is_keyed and not any(isinstance(it, list | dict) for it in items)
+
+
+FORMS = {
+    shapes.NOT_NULL: lambda it: it is not None,
+    shapes.NUMBER: is_number,
+    shapes.SCALAR: lambda it: not isinstance(it, list | dict) or it in ([], {}, {"#set": []}),
+    shapes.COLLECTION: lambda it: it is None or list_items(it) is not None,
+    shapes.SCALARS: lambda it: (
+        it is None or (list_items(it) is not None and is_flat(list_items(it)))
+    ),
+    shapes.NUMBERS: lambda it: (
+        isinstance(it, list | dict)
+        and all(map(is_number, it.values() if isinstance(it, dict) else it))
+    ),
+}
+
+
+@pytest.mark.parametrize("form", FORMS, ids=lambda form: form.name)
+def test_a_form_fits_exactly_the_values_that_its_name_says(form):
+    singles = [0, -12, 1e30, "1.5M", "[", True, [], [1], {}, {"a": 1}]
+    lists = [[*it] for size in range(3) for it in product(singles, repeat=size)]
+    maps = [dict(zip("ab", it, strict=False)) for it in lists]
+    for value in [
+        None,
+        [None, 1],
+        [None, 1, 2],
+        *singles,
+        *lists,
+        *maps,
+        *({"#set": it} for it in lists),
+    ]:
+        assert bool(form.fits(canonical(value))) is FORMS[form](value), value
