@@ -227,7 +227,7 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
         key[events.element] = record.key[events.row]
     is_failed = (tried_count == 0) & (failed_count > 0)
     is_early = _find_early_elements(record)
-    is_duplicated = (taken_count > tried_count) & (tried_count > 0)
+    is_duplicated = (taken_count > tried_count) & ~is_early  # never enqueued counts as early
     missing_count = np.maximum(ok_count - taken_count, 0)
     lost, maybe_dequeued_count, maybe_queued_count = _classify_missing(
         record, key, ok_enqueues, missing_count, emptied
@@ -237,7 +237,7 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
         lost=lost,
         maybe_dequeued_count=maybe_dequeued_count,
         maybe_queued_count=maybe_queued_count,
-        duplicated=np.flatnonzero(is_duplicated & ~is_early),
+        duplicated=np.flatnonzero(is_duplicated),
         dequeued_before_enqueue=np.flatnonzero(is_early & ~is_failed),
         dequeued_despite_failure=np.flatnonzero((taken_count > 0) & is_failed),
         enqueued_repeatedly=np.flatnonzero(tried_count > 1),
@@ -247,7 +247,7 @@ def compare_counts(record: Record, emptied: Integers) -> Balance:
             "dequeued": len(record.dequeued.row),
             "lost": sum(item.count for item in lost),
             "unexpected": int((is_early | (is_failed & (taken_count > 0))).sum()),
-            "duplicated": int((is_duplicated & ~is_early).sum()),
+            "duplicated": int(is_duplicated.sum()),
             # Elements that came out although the outcome of their enqueue was unknown.
             "recovered": int(((taken_count > 0) & (ok_count == 0) & (tried_count > 0)).sum()),
         },
