@@ -1,5 +1,6 @@
 """The boundaries, proofs and figures of the checkers for streams, locks, leases and watches."""
 
+import json
 from dataclasses import replace
 from itertools import product
 from random import Random
@@ -17,13 +18,18 @@ from timed_operations import (
     starts,
 )
 
-from splitbrain.checkers.data_types import mutex
+from splitbrain.checkers.data_types import mutex, topic_filters
 from splitbrain.checkers.data_types.accounts import Accounts
+from splitbrain.checkers.data_types.cart import Cart
+from splitbrain.checkers.data_types.counter import Counter
 from splitbrain.checkers.data_types.delivery import Delivery
 from splitbrain.checkers.data_types.leases import Leases
 from splitbrain.checkers.data_types.lock_lease import Lease
+from splitbrain.checkers.data_types.log import Log
 from splitbrain.checkers.data_types.monotonic import Monotonic
 from splitbrain.checkers.data_types.mutex import Mutex
+from splitbrain.checkers.data_types.queue import Queue
+from splitbrain.checkers.data_types.set import Set
 from splitbrain.checkers.data_types.stream import Stream
 from splitbrain.checkers.data_types.unique_ids import UniqueIds
 from splitbrain.checkers.data_types.watch import Watch
@@ -467,3 +473,68 @@ def test_banks_that_were_read_only_in_part_or_too_early_are_counted():
     verdict = Accounts(2).check(evidence_of(rows, final=10, opening_balance=0))
     assert verdict.reasons == ("4 banks were not read completely",)
     assert verdict.stats == {"banks": 5, "added_up": 1}
+
+
+@pytest.mark.parametrize(("added", "read", "phantom"), [([1], [[1], []], "[]"), (1, [[1, 2]], "2")])
+def test_of_two_equally_wrong_readings_of_a_cart_that_with_more_added_items_counts(
+    added, read, phantom
+):
+    rows = [at(0, 1, "add", added, outcome=Outcome.INFO), at(20, 21, "read", None, read)]
+    (found,) = Cart().check(evidence_of(rows, final=10)).anomalies
+    assert found.explanation.endswith(f"contains {phantom}, which was never added")
+
+
+def test_an_invalid_pattern_is_quoted_for_twenty_characters_from_its_mistake():
+    with pytest.raises(ValueError, match=r"invalid at '\[a{19}'$"):
+        topic_filters.matches("regex:abc[" + "a" * 30, "")
+
+
+def in_turn(*rows):
+    return [at(2 * n, 2 * n + 1, *row[:3], **dict(row[3:])) for n, row in enumerate(rows)]
+
+
+FORKED = [at(n, 20 + n, "add", n) for n in (0, 1)] + [
+    at(2 + n, 9 + n, "read", None, [n]) for n in (0, 1)
+]
+FORKED += [at(30, 31, "read", None, []), at(32, 33, "read", None, [0, 1])]
+DELIVERED = in_turn(
+    ("subscribe", None, None, ("key", "#"), ("session", -1)),
+    *(("publish", n, None, ("key", key), ("process", 99)) for n, key in enumerate("abbb")),
+    *(("deliver", n, None, ("key", "abb"[n]), ("session", -1)) for n in (2, 1, 0, 0)),
+)
+SENT = in_turn(
+    ("send", 0, 0, ("outcome", Outcome.FAIL)),
+    ("send", 1, 1),
+    ("send", 2, 2),
+    ("poll", None, [[2, 2], [3, 0]]),
+)
+
+
+@pytest.mark.parametrize(
+    ("checker", "parameter", "rows"),
+    [
+        (Set, "consistency", FORKED),
+        (Set, "consistency", [*FORKED, at(40, 41, "remove", 0)]),
+        (
+            Counter,
+            "consistency",
+            in_turn(("add", 1, 1), ("add", 1, 2), ("add", 1, 2), ("read", None, 0)),
+        ),
+        (Monotonic, "order", in_turn(("read", None, 2), ("read", None, 1))),
+        (Delivery, "promise", DELIVERED),
+        (Delivery, "order", DELIVERED),
+        (Log, "offset_reset", SENT),
+        (Log, "isolation_level", SENT),
+        (Mutex, "level", [at(0, 1, "acquire"), at(900, 901, "acquire")]),
+        (Queue, "model", in_turn(("enqueue", 1), ("enqueue", 1), ("dequeue", None, 1))),
+        (Stream, "consumers", in_turn(("publish", 1), ("fetch", None, [1]))),
+    ],
+)
+def test_a_parameter_that_was_read_from_json_means_the_same(checker, parameter, rows):
+    evidence = evidence_of(rows, settled=True)
+    choices = checker.choices[parameter]
+    verdicts = [checker(**{parameter: it}).check(evidence) for it in choices]
+    assert [
+        checker(**{parameter: it}).check(evidence) for it in json.loads(json.dumps(choices))
+    ] == verdicts
+    assert len({*map(str, verdicts)}) == len({*choices} - {None})

@@ -235,3 +235,8 @@ def test_the_strongest_levels_imply_all_remaining_ones_and_not_each_other(table)
             implying = [it for it in strongest if table[level] <= table[it]]
             assert implying == [level] if level in strongest else implying
     assert levels.find_strongest_remaining([*levels.LEVELS][8:]) == ["serializable"]
+
+
+def test_the_second_copy_of_an_element_orders_no_transactions():
+    history = together(txn(*append("x", 1)), txn(*append("x", 2)), txn(("r", "x", [1, 2, 1])))
+    assert ListAppend().check(from_history(history)).stats["anomalies"] == {"duplicate-elements": 1}
