@@ -62,6 +62,7 @@ def test_pytest_rewrites_the_test_but_not_splitbrain(loaders):
     assert loaders["splitbrain.runs.execute"] == "SourceFileLoader"
 
 
+@pytest.mark.thorough
 def test_garbage_is_collected_as_before_after_the_first_test():
     before = gc.get_threshold(), gc.get_freeze_count()
     with collecting_seldom():

@@ -105,17 +105,20 @@ def test_a_protocol_replaces_only_defaults():
     )
 
 
+@pytest.mark.thorough
 def test_the_default_heal_undoes_what_facets_did():
     result = cut_for_a_while("raft")
     assert result.verdicts["recovery"].valid
     assert result.verdicts["not-empty"].valid
 
 
+@pytest.mark.thorough
 def test_a_promised_availability_is_checked():
     result = cut_for_a_while(type("Promising", (RaftSystem,), {"availability": 0.99}))
     assert result.verdicts["availability"].status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_a_run_warns_of_near_misses_in_every_kind_of_plugin():
     result = cut_for_a_while(
         type("Promising", (RaftSystem,), {"facts": {"availabilty": 0.99, "shards": 3}}),

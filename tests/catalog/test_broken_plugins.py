@@ -251,7 +251,7 @@ CASES = [
 ]
 
 
-@pytest.mark.thorough(after=12)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(("field", "name", "message"), CASES)
 def test_a_broken_plugin_is_refused_in_one_line(
     broken: Path, field: str, name: str, message: str

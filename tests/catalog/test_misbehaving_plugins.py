@@ -158,7 +158,7 @@ def test_each_declared_method_is_guarded() -> None:
         assert all(member.spec.is_guarded for member in members_of(base).values())
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("system_name", ["System", "Dumping"])
 def test_plugins_that_behave_are_not_blamed(plugins: Any, tmp_path: Path, system_name: str) -> None:
     ending = ending_of(replace(PLAN, system=f"{FILE}:{system_name}", time_limit_s=1.0), tmp_path)
@@ -237,7 +237,7 @@ def test_a_generator_that_hangs_during_a_fault_keeps_nothing_from_being_healed(
     assert [life.is_healed for life in fault_lives(ending.result.evidence.faults)] == [True]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 def test_the_faults_after_a_failed_one_are_injected(plugins: Any, tmp_path: Path) -> None:
     plugins.PLAN.culprit, plugins.PLAN.how = "Nemesis.inject", "exit"
     faults = [
@@ -250,7 +250,7 @@ def test_the_faults_after_a_failed_one_are_injected(plugins: Any, tmp_path: Path
     assert [life.took_hold for life in fault_lives(ending.result.evidence.faults)] == [False, True]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["hang", "spin"])
 @pytest.mark.parametrize(
     "culprit", ["Simulated.encode_request", "Simulated.boot", "Generator.step", "Nemesis.inject"]
@@ -263,6 +263,7 @@ def test_code_that_hangs_in_the_simulator_is_named(
     assert "did not return within 0.5 s (misbehaving.py" in str(ending.message)
 
 
+@pytest.mark.thorough
 def test_a_simulated_system_is_watched_if_all_else_is_built_in(
     plugins: Any, tmp_path: Path
 ) -> None:
@@ -279,6 +280,7 @@ def test_guarded_calls_keep_a_simulated_run_the_same(plugins: Any, tmp_path: Pat
     assert stored.mistake is None
 
 
+@pytest.mark.thorough
 def test_a_model_that_hangs_is_named(plugins: Any) -> None:
     class Model:
         initial = 0

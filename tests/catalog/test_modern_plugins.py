@@ -57,7 +57,7 @@ class Pauses(Nemesis):
         "run --cluster sim --seed 1 --time-limit 20 --nemesis mine.py:Pauses",
     ],
 )
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough
 def test_annotations_may_have_names_that_only_type_checkers_import(words, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("mine.py").write_text(ONLY_FOR_TYPE_CHECKERS)

@@ -98,6 +98,7 @@ def test_a_hook_that_only_other_built_ins_have_gets_a_warning(adapter, parent, h
     assert f"{hook!r} is not used: did you mean {meant!r}?" in warning
 
 
+@pytest.mark.thorough
 def test_a_copy_of_the_workload_gives_the_same_run(tmp_path: Path):
     file = tmp_path / "my_ids.py"
     file.write_text(inspect.getsource(unique_ids))

@@ -101,6 +101,7 @@ def test_releases_are_compared_as_numbers(version, is_added):
     assert is_added_after("checker", "final-state", version) is is_added
 
 
+@pytest.mark.thorough(after=39)
 @pytest.mark.parametrize(("base", "name"), ADDED_MEMBERS)
 @pytest.mark.parametrize(
     "value",
@@ -166,6 +167,7 @@ def test_a_clients_member_that_was_free_gets_a_warning(value, count):
     assert sum("'keep_after_timeout' is ignored" in line for line in warnings) == count
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize("name", ["final-state", "cart", "stats", "recovery"])
 @pytest.mark.parametrize("source", ["option", "system", "workload"])
 def test_a_built_in_checker_runs_beside_the_users_of_its_name(name_of, name, source):
@@ -315,6 +317,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     sys.modules.pop("my_plugins", None)
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("installed")
 def test_installed_plugins_win():
     plan = make_plan(system="etcd", workload="cart", nemeses=("storage",), checkers=("recovery",))

@@ -222,6 +222,7 @@ def test_regular_names_lost_writes_by_their_definition(batch):
         assert ("lost-write" in names) is lost_write(rows, None), rows
 
 
+@pytest.mark.thorough
 @given(batches("read", "read", "write", "delete"))
 def test_deletions_name_lost_writes_by_their_definition(batch):
     for rows in batch:

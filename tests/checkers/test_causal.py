@@ -53,6 +53,7 @@ def test_each_example_is_reported_by_name(name):
         )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["cyclic-cf", "write-hb-init-read"])
 def test_other_models_accept_what_one_rejects(name):
     rejecting, text = SPECIMENS[name]

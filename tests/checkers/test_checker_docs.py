@@ -32,6 +32,7 @@ def test_every_ranked_anomaly_is_in_the_index() -> None:
     assert [name for name in ranked if f"`{name}`" not in index] == []
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize(("history", "options", "anomaly"), EXAMPLES)
 def test_example_is_judged_as_its_page_says(
     history: str, options: str, anomaly: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -75,6 +75,7 @@ def signatures(verdict):
     return [anomaly.signature for anomaly in verdict.anomalies]
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize("prefix", PREFIXES)
 @pytest.mark.parametrize("name", SIGNATURES)
 def test_both_checkers_name_message_and_innermost_frames(name, prefix):
@@ -86,6 +87,7 @@ def test_both_checkers_name_message_and_innermost_frames(name, prefix):
     assert not logged.warnings
 
 
+@pytest.mark.thorough
 def test_each_crash_of_a_log_is_reported_once():
     text = "".join(trace(name) + exited() for name in SIGNATURES)
     evidence = run_with(text + re.sub(r"0x[0-9a-f]+", "0xabc", text))
@@ -260,6 +262,7 @@ LOGGED = "splitbrain: stack at the crash: libc.so.6(+0x1a2b) < kv(SITE+0x1139) <
 THROWN = "terminate called after throwing an instance of 'std::runtime_error': bad term N"
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize(
     ("text", "status", "frames", "former"),
     [

@@ -85,6 +85,7 @@ def test_a_wiped_node_can_stand_in_for_a_slow_one_once_it_has_caught_up(unsettle
     assert len(find_warnings(stuck, faults)) == count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("good_s", [7, 8, 9])
 def test_one_good_part_anywhere_in_the_calm_period_shows_that_the_service_can_do_it(good_s):
     def refuse(from_s, until_s):

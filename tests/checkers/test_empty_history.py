@@ -8,6 +8,7 @@ from splitbrain.core.history import History
 from splitbrain.core.verdict import Status
 
 
+@pytest.mark.thorough(after=20)
 @pytest.mark.parametrize("name", catalog.names("checker"))
 def test_empty_history_is_unknown(name):
     assert judge(History.of(()), name).status is Status.UNKNOWN

@@ -131,6 +131,7 @@ def build_run_with_two_logs(output, own_log, *, is_down=False, node="n1", name="
     return replace(evidence, logs=(*evidence.logs, second))
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("output", "own_log", "is_down", "count"),
     [

@@ -88,6 +88,7 @@ def test_a_failover_is_timed_by_its_first_write():
     assert verdict.stats["failovers_s"] == {"kill-20": 3.501}
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("case", "warning"),
     [

@@ -65,6 +65,7 @@ def rows(steps: Sequence[tuple[Any, str, Any, Any, str]]) -> list[Operation]:
     ]
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize(
     ("checker", "anomaly", "functions", "proof"),
     VIOLATIONS,

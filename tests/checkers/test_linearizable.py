@@ -36,6 +36,7 @@ def check(*operations, checker=None, **facts):
     return (checker or Linearizable()).check(from_history(History.of(operations), **facts))
 
 
+@pytest.mark.thorough(after=8)
 @pytest.mark.parametrize("path", sorted(SPECIMENS.glob("*.jsonl")), ids=lambda path: path.stem)
 def test_each_example_is_reported_by_name(path):
     imported = read_history(path)
@@ -47,6 +48,7 @@ def test_each_example_is_reported_by_name(path):
     assert all(item in list(imported.history) for item in anomaly.operations)
 
 
+@pytest.mark.thorough(after=6)
 @pytest.mark.parametrize("path", sorted(SPECIMENS.glob("*.jsonl")), ids=lambda path: path.stem)
 def test_operations_of_each_example_prove_the_anomaly(path):
     imported = read_history(path)
@@ -281,6 +283,7 @@ def test_without_the_helper_a_hard_key_is_unknown(monkeypatch, tmp_path, limit, 
     assert "Porcupine may get further, but SPLITBRAIN_PORCUPINE is" in verdict.reasons[0]
 
 
+@pytest.mark.thorough
 def test_timeout_is_unknown_and_reports_the_checked_prefix():
     verdict = check(*hard(1), checker=Linearizable(time_limit_s=0.5))
     assert verdict.status is Status.UNKNOWN

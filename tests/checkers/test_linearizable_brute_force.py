@@ -170,7 +170,7 @@ def test_both_searches_agree_with_brute_force(explained, model_name, functions, 
     assert seen == {True, False}
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_python_search_agrees_with_brute_force(explained, model_name, functions, initial):
     @given(batches(functions, initial))
@@ -203,6 +203,7 @@ def test_operations_of_an_anomaly_have_no_linearization(explained, model_name, f
     assert names
 
 
+@pytest.mark.thorough
 def test_culprit_ends_the_shortest_illegal_prefix(explained):
     @given(batches(("read", "write", "cas"), None))
     def ends(batch):
@@ -281,7 +282,7 @@ def drawn(seed: int, functions: tuple[str, ...], initial: Any) -> list[Operation
     return rows
 
 
-@pytest.mark.thorough(after=5)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("model_name", "functions", "initial"), MODELS)
 def test_many_histories_of_few_values(model_name, functions, initial):
     batch = [drawn(seed, functions, initial) for seed in range(scaled(2000))]

@@ -139,6 +139,7 @@ def test_many_violations_are_reported_at_the_earliest_completion():
     assert min(seen[True], seen[False]) > 100
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(150))
 @given(histories(("read", "write", "cas")))
 def test_cas_causes_no_false_alarms(operations):

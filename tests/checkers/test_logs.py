@@ -256,6 +256,7 @@ def test_invalid_utf8_is_escaped():
     assert "\x1b" not in verdict.anomalies[0].explanation
 
 
+@pytest.mark.thorough
 def test_only_the_start_of_long_lines_is_searched():
     assert check("x " * LINE_LIMIT + "panic: far out").status is Status.VALID
     assert check("panic: near" + "x" * 10_000_000).status is Status.INVALID

@@ -42,6 +42,7 @@ def status(text, kind=None, *, struck="n1", **more):
     return Logs().check(Evidence(logs=logs, faults=((0, step),) if kind else (), **more)).status
 
 
+@pytest.mark.thorough(after=12)
 @pytest.mark.parametrize("kind", ERRORS)
 @pytest.mark.parametrize("trace", TRACES.values(), ids=TRACES)
 def test_only_the_injected_error_is_ignored(trace, kind):

@@ -47,6 +47,7 @@ def crash_lines(verdict):
     return sorted(anomaly.evidence[0]["line"] for anomaly in verdict.anomalies)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("piece_lines", [1, 7, TRACEBACK_LINES, TRACEBACK_LINES + 3, 1000])
 def test_a_long_log_is_judged_alike_in_pieces_of_any_size(piece_lines):
     lines = chatter(3 * TRACEBACK_LINES)

@@ -3,6 +3,7 @@
 import cProfile
 import pstats
 
+import pytest
 from timed_runs import fault, ns, op, timed_run
 
 from splitbrain import Objectives
@@ -36,6 +37,7 @@ def count_calls(rounds):
     return pstats.Stats(profile).total_calls
 
 
+@pytest.mark.thorough
 def test_five_times_the_blocks_take_five_times_the_work():
     count_calls(1)  # imports and caches
     assert count_calls(50) < 5.5 * count_calls(10)

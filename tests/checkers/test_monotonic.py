@@ -135,6 +135,7 @@ def forked(seed: int, count: int = 1) -> Status:
     return verdict.status
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(300))
 @given(st.integers(0, 2**40))
 def test_long_forks_match_definition(seed: int) -> None:

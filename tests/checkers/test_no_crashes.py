@@ -72,7 +72,7 @@ def odd_history(rng: random.Random, checker: str) -> History:
     return History.of(rows)
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough
 @pytest.mark.parametrize("checker", FUNCTIONS)
 def test_odd_values_get_a_verdict(checker):
     for seed in range(scaled(200)):
@@ -105,7 +105,7 @@ def numeric_history(rng: random.Random, checker: str) -> History:
     return History.of(map(with_numbers, odd_history(rng, checker)))
 
 
-@pytest.mark.thorough(after=13)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("checker", [name for name, f in FUNCTIONS.items() if f != "txn"])
 def test_odd_numbers_get_a_verdict(checker):
     for seed in range(scaled(50)):

@@ -127,6 +127,7 @@ def status_after_retries(load, retries):
     return "invalid" if sum(at >= since + BOUND for at in retries) >= 3 else "unknown"
 
 
+@pytest.mark.thorough
 def test_retries_at_a_node_are_judged_as_by_the_definition():
     seen = set()
     for seed in range(scaled(200)):

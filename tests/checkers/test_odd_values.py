@@ -27,6 +27,7 @@ EXPECTED = [
 ]
 
 
+@pytest.mark.thorough(after=10)
 @pytest.mark.parametrize(
     ("example", "checker", "names"),
     [(example, checker, names) for example, checkers, names in EXPECTED for checker in checkers],

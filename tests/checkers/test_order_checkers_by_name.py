@@ -43,6 +43,7 @@ def write_lines(history: History, path: Path) -> Path:
     return path
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("name", BROKEN)
 def test_imported_history_can_be_checked_by_checker_name(name, tmp_path):
     text, anomaly = BROKEN[name]

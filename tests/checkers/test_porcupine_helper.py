@@ -146,6 +146,7 @@ def test_program_from_the_environment_variable_is_used(monkeypatch, tmp_path):
         ensure_helper()
 
 
+@pytest.mark.thorough
 def test_helper_is_killed_with_its_children_after_the_deadline(monkeypatch, tmp_path):
     pid_file = tmp_path / "pids"
     program = tmp_path / "stuck"

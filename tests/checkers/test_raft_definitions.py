@@ -711,6 +711,7 @@ def mixed_up(records, others, how, at, length, to):
     return records[:at] + records[at + len(part) : to] + part + records[to:]
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(300))
 @given(
     st.integers(3, 5),

@@ -182,6 +182,7 @@ def test_a_test_with_its_own_clients_must_succeed_once_after_healing(last, is_te
     )
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("outcomes", "times_s"),
     [("x" * 20 + ".", [3.123]), ("x" * 9 + ".", []), ("." + "x" * 20 + ".", []), ("x" * 20, [])],

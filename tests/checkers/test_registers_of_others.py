@@ -141,6 +141,7 @@ ALIKE = [
 ]
 
 
+@pytest.mark.thorough(after=6)
 @pytest.mark.parametrize(("written", "read", "message"), ALIKE)
 def test_value_written_in_another_form_is_reported(
     written: Value, read: Value, message: str

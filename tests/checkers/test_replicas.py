@@ -184,7 +184,7 @@ def behind(evidence, store, node):
     return evidence
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("conflict", ["siblings", "lww"])
 def test_lagging_replica_is_valid_without_repair(conflict):
     claims = {

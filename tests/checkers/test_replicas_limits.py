@@ -22,6 +22,7 @@ def list_unbalanced(verdict):
     return [it.explanation for it in verdict.anomalies if it.name == "unbalanced-ring"]
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize(
     ("bits", "vnodes", "point", "is_readable"),
     [

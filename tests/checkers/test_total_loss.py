@@ -67,7 +67,7 @@ def test_a_transaction_that_only_read_is_no_write():
     assert losses([(1, "n1", "txn", "txn-append", None), *denials(26, "txn-append")])
 
 
-@pytest.mark.thorough(after=68)
+@pytest.mark.thorough(after=12)
 @pytest.mark.parametrize("seed", range(150))
 def test_random_histories_are_judged_as_the_definition_says(seed):
     rng = random.Random(seed)

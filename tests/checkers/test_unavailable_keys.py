@@ -179,6 +179,7 @@ def is_unavailable(key, rows, unsettled):
     return sum(at >= late_s for at, _ in refused) >= 3 and {n for _, n in refused} == {*NODES}
 
 
+@pytest.mark.thorough
 def test_unavailable_keys_agree_with_their_definition():
     rng, seen = random.Random(1), set()
     choices = "ab", (15, 20, 21, 25, 26, 30), NODES, ["", *["timed out"] * 4, *["gone"] * 15]

@@ -44,6 +44,7 @@ def test_a_history_is_minimized_with_the_options_that_it_was_checked_with(output
     assert "minimal history" in output(*words)
 
 
+@pytest.mark.thorough
 def test_a_check_with_one_checker_says_that_the_others_found_the_run_invalid(output):
     run = shutil.copytree(RELEASE / "runs" / "stale-read", "run")
     text = output("check", run, "--checker", "raft", code=exit_code.VALID)

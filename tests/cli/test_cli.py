@@ -298,7 +298,7 @@ def test_a_schedule_with_a_mistake_is_named_with_its_fault_and_field(tmp_path: P
 _TRACED = {"source": "trace", "match": {"event": "lead"}}
 
 
-@pytest.mark.thorough(after=5)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("fields", "printed"),
     [

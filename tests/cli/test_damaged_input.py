@@ -28,6 +28,7 @@ def test_a_trace_cut_anywhere_keeps_its_whole_records(tmp_path, monkeypatch):
         assert bool(trace.gaps) == (b"\n" not in whole[max(0, size - 1) : size + 1])
 
 
+@pytest.mark.thorough
 def test_a_run_with_a_cut_trace_is_unknown_and_its_history_is_judged(tmp_path, capsys):
     run = Path(shutil.copytree(STORED, tmp_path / "run"))
     trace = run / "traces" / "n1.jsonl"

@@ -26,6 +26,7 @@ def _in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.thorough
 def test_no_timeout_counts_the_time_at_a_prompt():
     class SlowUser(io.StringIO):
         def readline(self):
@@ -48,7 +49,7 @@ def test_no_timeout_counts_the_time_at_a_prompt():
     assert DEBUG_CLOCK.stopped_ns() == 0
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("more", "clients"), [((), 1), (("--concurrency=3",), 3)])
 def test_each_operation_and_fault_is_printed(more, clients, capsys):
     run_command([*RUN, "--nemesis=kill", "--interval=1", *more])

@@ -50,6 +50,7 @@ def test_new_plugins_run_and_their_tests_pass(folder: Path) -> None:
     pass_with("--cluster", "sim")
 
 
+@pytest.mark.thorough
 def test_only_a_new_project_is_made_strict(folder: Path) -> None:
     assert run_command(["new", "checker", "first"]) == VALID
     (folder / "pyproject.toml").write_text("[tool.splitbrain]\nnodes = 7\n")

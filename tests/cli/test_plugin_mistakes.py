@@ -115,6 +115,7 @@ def test_sigterm_ends_a_call_that_hangs() -> None:
     assert "Hangs.after_end had not returned when the run was stopped (own.py, line" in output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "code",
     [

@@ -198,6 +198,7 @@ def test_a_store_with_accents_is_found_under_an_ascii_locale(tmp_path):
     assert (tmp_path / "été" / "latest").is_dir()
 
 
+@pytest.mark.thorough
 def test_a_single_run_ignores_the_setting_of_workers(folder):
     (folder / "splitbrain.toml").write_text('workers = 2\ncluster = "sim"\nnemesis = "none"\n')
     words = ["run", "--time-limit", "1", "--seed", "1"]

@@ -36,6 +36,7 @@ def imported(*arguments: str, cwd: Path) -> set[str]:
     return set(done.stderr.split())
 
 
+@pytest.mark.thorough
 def test_help_imports_no_command_and_no_large_library(tmp_path: Path) -> None:
     modules = imported("--help", cwd=tmp_path)
     assert modules.isdisjoint(LIBRARIES)

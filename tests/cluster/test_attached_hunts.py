@@ -56,6 +56,7 @@ def no_logins(monkeypatch):
     monkeypatch.setattr("splitbrain.cluster.inventory.cluster.require_logins", lambda _: None)
 
 
+@pytest.mark.thorough
 @pytest.mark.usefixtures("no_logins")
 def test_only_faults_that_are_allowed_work_and_leave_no_damage_are_planned(tmp_path):
     warnings = []

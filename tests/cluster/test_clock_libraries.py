@@ -223,6 +223,7 @@ int main(void)
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("offset_s", [-3600, 3600])
 def test_waits_for_a_wall_clock_time_keep_their_length(skew_file, tmp_path, offset_s):
     (tmp_path / "waiter.c").write_text(_WAITER)
@@ -578,6 +579,7 @@ os.environ.clear(); os.environ.update(own)
 """
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     "way", ["subprocess", "posix_spawn", "posix_spawnp", "execv", "execlp", "execle"]
 )

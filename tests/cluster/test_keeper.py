@@ -40,6 +40,7 @@ def count(starts):
     return len(starts.read_text().splitlines()) if starts.exists() else 0
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_daemon_killed_during_its_restart_stays_down(starts, wait_until, monkeypatch):
     begin, late = keeper._begin, starts.with_name("late")
@@ -59,6 +60,7 @@ def test_daemon_killed_during_its_restart_stays_down(starts, wait_until, monkeyp
     assert not daemon_records.pids(NAME)
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_daemon_that_ends_before_it_is_recorded_is_restarted(starts, wait_until, monkeypatch):
     record, controller = daemons._record, os.getpid()
@@ -73,6 +75,7 @@ def test_daemon_that_ends_before_it_is_recorded_is_restarted(starts, wait_until,
     wait_until(lambda: count(starts) >= 3, "the third life")
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_runs_on_one_machine_have_separate_daemons(tmp_path, monkeypatch):
     """Both have a daemon of the same name, and one pauses and kills its own."""
@@ -135,7 +138,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", ["plain", "leaks", "forks first", "forks later", "without a port"])
 @pytest.mark.forks
 def test_a_daemon_is_restarted_when_its_server_exits_beside_a_child(starts, wait_until, how):
@@ -153,6 +156,7 @@ def test_a_daemon_is_restarted_when_its_server_exits_beside_a_child(starts, wait
     assert not left.is_alive()
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_a_kill_is_unproved_if_a_stranger_serves_the_port(starts):
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -145,7 +145,7 @@ def strike(name: str, program_seed: int, rng: random.Random, *, is_reply: bool) 
     return play(wire, program_seed, rng)
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("program_seed", range(scaled(30)))
 def test_each_step_has_one_point_that_finds_it_again(program_seed: int) -> None:
     rng = random.Random(program_seed)

@@ -48,6 +48,7 @@ def is_alive(pid: str) -> bool:
         return False
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["apt-get", "vagrant"])
 def test_interrupt_ends_long_programs_and_their_children(
     slow: Path, monkeypatch: pytest.MonkeyPatch, wait_until: Callable[..., None], name: str
@@ -87,11 +88,13 @@ def test_interrupt_ends_long_programs_and_their_children(
     assert not is_alive((slow / "child").read_text())
 
 
+@pytest.mark.thorough
 def test_a_program_that_closes_its_outputs_is_ended_at_its_limit() -> None:
     with pytest.raises(SetupError, match="did not end within"):
         run_program(("sh", "-c", "exec sleep 10 >/dev/null 2>&1"), limit_s=0.3)
 
 
+@pytest.mark.thorough
 def test_ctrl_c_in_the_line_callback_ends_the_program(slow: Path) -> None:
     def press(_line: str) -> None:
         raise KeyboardInterrupt

@@ -15,6 +15,7 @@ from splitbrain.cluster.ssh.keys import KeyPair
 from splitbrain.cluster.ssh.login import Login, SshConnections
 
 
+@pytest.mark.thorough
 def test_a_silent_sshd_gets_the_time_of_its_pace_and_overload_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(control, "LOGIN_PATIENCE_S", 0.02)
     monkeypatch.setattr("os.getloadavg", lambda: (999.0, 0.0, 0.0))

@@ -23,6 +23,7 @@ def _node(tmp_path, monkeypatch):
     stress.heal(None)
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_late_start_of_the_load_is_awaited(monkeypatch):
     """This happens on a busy machine."""
@@ -40,6 +41,7 @@ def test_late_start_of_the_load_is_awaited(monkeypatch):
     assert used["written_mb"] >= 1
 
 
+@pytest.mark.thorough
 @pytest.mark.forks
 def test_worker_that_ends_at_once_is_an_error(monkeypatch):
     monkeypatch.setattr(stress, "_hold", lambda _size_mb: None)

@@ -2,11 +2,14 @@
 
 import subprocess
 
+import pytest
+
 from splitbrain.cluster.agent import paths, uninstall
 
 _RENEW = 'while :; do echo 15 > "$1/lease"; done 2>/dev/null'
 
 
+@pytest.mark.thorough
 def test_lease_renewal_does_not_prevent_removal(tmp_path, wait_until, monkeypatch):
     """Renewal continues until the end, so that no other run claims the node before."""
     folder = tmp_path / "run"

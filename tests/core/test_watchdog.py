@@ -29,6 +29,7 @@ def call(request: pytest.FixtureRequest) -> Callable[..., Any]:
     return lambda *given: in_background(lambda: watched(*given), "test").result(DEADLINE_S)
 
 
+@pytest.mark.thorough
 def test_a_blocked_call_is_given_up_at_its_line(call: Callable[..., Any]) -> None:
     release = threading.Event()
 
@@ -41,6 +42,7 @@ def test_a_blocked_call_is_given_up_at_its_line(call: Callable[..., Any]) -> Non
     assert raised.value.location == f"test_watchdog.py, line {block.__code__.co_firstlineno + 1}"
 
 
+@pytest.mark.thorough
 def test_a_loop_that_catches_everything_is_given_up(call: Callable[..., Any]) -> None:
     release, before = threading.Event(), sys.gettrace()
 
@@ -57,7 +59,7 @@ def test_a_loop_that_catches_everything_is_given_up(call: Callable[..., Any]) ->
     assert sys.gettrace() is before
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 def test_a_busy_loop_is_ended(call: Callable[..., Any]) -> None:
     ended = threading.Event()
 
@@ -73,6 +75,7 @@ def test_a_busy_loop_is_ended(call: Callable[..., Any]) -> None:
     assert ended.wait(DEADLINE_S)
 
 
+@pytest.mark.thorough
 def test_a_long_command_is_work(call: Callable[..., Any]) -> None:
     limits = TimeLimits(idle_s=0.5, total_s=DEADLINE_S)
     assert call(lambda: subprocess.run(["sleep", "1"], check=False).returncode, limits) == 0
@@ -95,6 +98,7 @@ def test_computing_is_work_where_it_is_expected() -> None:
     assert watched(compute, TimeLimits(idle_s=1.0, total_s=DEADLINE_S, may_compute=True)) == 7
 
 
+@pytest.mark.thorough
 def test_the_limit_applies_to_each_step(call: Callable[..., Any]) -> None:
     asked = threading.Semaphore(0)
 

@@ -80,6 +80,7 @@ def test_runs_and_histories(failed: dict, tmp_path: Path) -> None:
     assert output("check", history)[0]["checkers"]["list-append"]["anomalies"][0]["cycle"]
 
 
+@pytest.mark.thorough
 def test_fields_that_only_real_hosts_and_accidents_give(failed: dict) -> None:
     result = show_path(Path(failed["path"]))
     facts = {**result.evidence.facts, "system_version": "1.0", "ready_s": {"n1": 0.5}}

@@ -129,6 +129,7 @@ def test_the_listed_files_are_those_of_a_run(reference: Path, stored: tuple[Path
     }
 
 
+@pytest.mark.thorough
 def test_the_listed_fields_are_those_of_the_output(
     reference: Path, stored: tuple[Path, dict]
 ) -> None:

@@ -32,6 +32,7 @@ def told(imported):
     return [(o.f, o.outcome.value, o.argument, o.result) for o in imported.history]
 
 
+@pytest.mark.thorough(after=10)
 @pytest.mark.parametrize("extra", EXTRAS)
 @pytest.mark.parametrize("gap", [" ", "\n", " ; a comment }\n"])
 def test_fields_that_nobody_reads_may_hold_anything(tmp_path, extra, gap):
@@ -65,6 +66,7 @@ def test_duplicate_field_is_refused_beside_unreadable_ones(tmp_path):
         read(tmp_path, event)
 
 
+@pytest.mark.thorough(after=8)
 @pytest.mark.parametrize(
     "between",
     [

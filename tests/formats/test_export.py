@@ -93,6 +93,7 @@ def told(history):
     ]
 
 
+@pytest.mark.thorough
 @settings(max_examples=scaled(40))
 @given(histories())
 def test_parquet_keeps_everything(tmp_path_factory, history):

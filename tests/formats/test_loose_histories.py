@@ -28,6 +28,7 @@ def checked(tmp_path, events, **options):
     return check_path(path, CheckOptions(**options))
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("rows", "status"),
     [

@@ -105,6 +105,7 @@ CASES = {
 }
 
 
+@pytest.mark.thorough(after=19)
 @pytest.mark.parametrize("name", CASES)
 def test_error_names_line_and_reason(tmp_path, name):
     file, text, line, reason = CASES[name]

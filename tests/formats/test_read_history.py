@@ -53,6 +53,7 @@ EDN = """{:process 0, :type :invoke, :f :cas, :value [1 2]}
 """
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     "text",
     [
@@ -79,6 +80,7 @@ def test_edn_in_all_its_shapes(file, text):
     assert "1 failed compare-and-set: ignored" in imported.assumptions
 
 
+@pytest.mark.thorough(after=5)
 @pytest.mark.parametrize(
     ("edn", "value"),
     [
@@ -339,6 +341,7 @@ LOGGED = [
 ]
 
 
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize(
     "prefix",
     [

@@ -55,7 +55,7 @@ def test_every_format_keeps_the_verdicts(tmp_path_factory, data):
         assert judged(imported.history, imported.facts) == before, suffix
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("suffix", WRITERS)
 @pytest.mark.parametrize("outcome", ["fail", "info"])
 def test_what_failed_or_is_not_known_is_no_observation_of_a_refusal(outcome, suffix, tmp_path):

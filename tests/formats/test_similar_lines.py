@@ -89,7 +89,7 @@ def _lines_may_all_be_odd(monkeypatch):
     monkeypatch.setattr(similar_lines, "_ODD_SHARE", 1)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("suffix", ["jsonl", "edn"])
 @given(st.lists(events(), min_size=1, max_size=6), st.booleans(), st.data())
 @settings(max_examples=scaled(200), deadline=None)

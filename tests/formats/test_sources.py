@@ -165,6 +165,7 @@ def test_logs_in_one_file_are_ordered_by_time(tmp_path: Path):
     assert run_command(["check", str(path)]) == 1
 
 
+@pytest.mark.thorough
 def test_a_file_each_is_one_history(tmp_path: Path):
     paths = [write(tmp_path / f"client-{i}.jsonl", log) for i, log in enumerate(logs())]
     assert run_command(["check", *map(str, paths)]) == 0

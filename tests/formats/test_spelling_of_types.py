@@ -54,6 +54,7 @@ def read(path):
     return list(read_history(path).history)
 
 
+@pytest.mark.thorough(after=5)
 @SPELLINGS
 @pytest.mark.parametrize("suffix", LINES)
 @pytest.mark.parametrize("is_columnar", [True, False])

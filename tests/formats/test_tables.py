@@ -33,6 +33,7 @@ def told(path: Path):
     ]
 
 
+@pytest.mark.thorough(after=15)
 @pytest.mark.parametrize(
     "text",
     [

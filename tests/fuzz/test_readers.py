@@ -16,6 +16,7 @@ KEPT = {name: sorted((CORPUS / name).iterdir()) for name in READERS}
 TOKENS = [b"{", b"}", b"[", b"]", b'"', b"\\", b"\n", b"\t", b"#", b";", b":", b",", b"null", b"-1"]
 
 
+@pytest.mark.thorough(after=12)
 @pytest.mark.parametrize(
     ("name", "path"), [(name, path) for name, paths in KEPT.items() for path in paths]
 )

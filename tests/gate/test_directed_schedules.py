@@ -17,7 +17,7 @@ BUGS = [bug for bug in catalog.bugs() if is_simulated(bug.system)]
 each_bug = pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 
 
-@pytest.mark.thorough(after=34)
+@pytest.mark.thorough(after=10)
 @each_bug
 def test_every_bug_is_complete(bug: PlantedBug) -> None:
     assert bug.promise

@@ -64,6 +64,7 @@ def test_a_release_that_was_not_hunted_is_not_called_clean(monkeypatch, capsys, 
     assert text.rstrip().endswith(", seed 1 | 1.1: not run |  |")
 
 
+@pytest.mark.thorough
 def test_a_miss_keeps_its_reason(monkeypatch, capsys, stale):
     other = replace(BUG, failures=("set: *",))
     code, text = table_of(monkeypatch, capsys, stale, other, "--expect", "1")

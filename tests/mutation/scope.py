@@ -220,7 +220,7 @@ RECOVERY = Area(
         "tests/engine/controller/test_waiting_for_*.py",
         "tests/workloads/test_final_reads.py",
     ],
-    ["--quick"],
+    ["--examples=6"],
 )
 
 OUTCOME = Area(

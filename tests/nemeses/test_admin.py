@@ -97,6 +97,7 @@ def fault(kind: str, at_s: float = 0.0, target: Any = ("n2",), **params: Any) ->
     return Fault(id=name, kind=kind, start=At(at_s), duration_s=0.4, target=nodes, params=params)
 
 
+@pytest.mark.thorough
 def test_a_command_is_repeated_and_one_that_fails_is_missed(own: Path, tmp_path: Path) -> None:
     faults = fault("admin", command="compact", every_s=0.01), fault("admin", command="refuse")
     found = outcomes_of(plan_of(own, *faults), tmp_path)
@@ -114,11 +115,13 @@ def test_mistakes_are_refused_before_the_run(own: Path) -> None:
         prepare(plan_of(own, fault("wipe", target="majority")))
 
 
+@pytest.mark.thorough
 def test_a_wipe_waits_until_no_other_fault_is_active(own: Path, tmp_path: Path) -> None:
     found = outcomes_of(plan_of(own, fault("kill", target=["n1"]), fault("wipe", 0.1)), tmp_path)
     assert found["wipe"]["n2"] == {"down": ["n2"], "kept": ["id"]}
 
 
+@pytest.mark.thorough
 def test_a_wiped_node_has_the_settle_limit_to_catch_up(own: Path, tmp_path: Path) -> None:
     own.write_text(OWN + SLOW_TO_REFILL)
     plan = replace(plan_of(own, fault("wipe")), system=f"{own}:SlowToRefill")

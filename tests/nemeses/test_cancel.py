@@ -95,7 +95,7 @@ def clients(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Clients]
         yield made
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 def test_clients_of_the_target_give_up_until_it_is_healed(clients: Clients) -> None:
     nemesis = catalog.nemesis("cancel")
     with pytest.raises(NotInjectedYetError, match="no client of a has cancelled"):

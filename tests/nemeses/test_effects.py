@@ -109,7 +109,7 @@ def own(**members):
     return NemesisAdapter.of(SimpleNamespace(**{"heal": Mock(), **members}), "own")
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize("kind", [kind for kind in NEMESES if kind not in ("branch", "signal")])
 def test_a_built_in_nemesis_is_judged_alike_under_another_name(kind, monkeypatch):
     monkeypatch.setattr("splitbrain.nemeses.failpoint._Server.advance", lambda *_: {"point": 1})

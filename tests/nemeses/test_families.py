@@ -142,6 +142,7 @@ def through_json(resolved):
     return ResolvedFault.from_value(json.loads(json.dumps(resolved.to_value())))
 
 
+@pytest.mark.thorough(after=32)
 @pytest.mark.parametrize("shape", [s for s in SHAPES if s != "group"])
 @pytest.mark.parametrize("seed", range(10))
 def test_every_shape_of_partition_cuts_what_it_resolved_to_and_mends_it(shape, seed):
@@ -795,6 +796,7 @@ def test_nodes_are_upgraded_one_after_the_other_and_stay_so():
     assert len(upgraded) == len(NODES)
 
 
+@pytest.mark.thorough
 def test_an_upgrade_awaits_the_rejoin_of_each_node_before_the_next():
     events = []
 

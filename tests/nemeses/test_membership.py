@@ -66,6 +66,7 @@ def injected(nemesis, where, fault):
     pytest.fail("it never took hold")
 
 
+@pytest.mark.thorough
 def test_nodes_are_removed_one_after_the_other_and_come_back():
     nemesis, members = Membership(), Slow()
     injection = injected(nemesis, a_testbed(members), resolved(nemesis, ["n4", "n5"]))
@@ -81,6 +82,7 @@ def test_nodes_are_removed_one_after_the_other_and_come_back():
     assert members.log == ["remove n4", "remove n5", "add n4", "add n5"]
 
 
+@pytest.mark.thorough
 def test_a_majority_of_all_stays_and_overlapping_faults_do_not_undo_each_other():
     nemesis, members = Membership(), Slow()
     first = injected(nemesis, a_testbed(members), resolved(nemesis, ["n4"]))

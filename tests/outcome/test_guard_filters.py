@@ -26,6 +26,7 @@ BOTH_KINDS = """
 """
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
@@ -65,6 +66,7 @@ def test_strictness_leaves_other_warnings_to_their_filters(run_pytest):
     assert session.outcomes == {"general": "failed", "order": "passed"}
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("top", "near", "outcome"),
     [("true", None, "failed"), ("true", "false", "passed"), ("false", "true", "failed")],

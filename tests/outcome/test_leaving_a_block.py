@@ -54,6 +54,7 @@ def test_an_interrupted_step_stops_the_run_even_if_the_test_goes_on(runner, runs
     assert (runs[0].is_over, runs[0].list_steps(End)) == (True, [])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("step", [Sleep, End])
 def test_a_run_that_ends_early_fails_its_test_with_its_own_reason(runner, runs, step):
     runs.verdict = unknown("the disk is full")

@@ -127,6 +127,7 @@ def stage(monkeypatch):
     return Stage(monkeypatch)
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("error", "status"),
     [(UsageError, "refused"), (HarnessError, "failed"), (LeftBehindError, "failed")],

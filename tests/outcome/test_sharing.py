@@ -72,6 +72,7 @@ def test_the_test_that_does_harm_gets_the_verdict_and_the_next_a_new_cluster(sha
     assert session.warnings["later"] == []
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("step", "why"),
     [
@@ -270,6 +271,7 @@ def test_a_late_verdict_fails_a_test_whose_failure_was_excused(share):
     assert session.outcomes == {"it": "xfailed, teardown failed", "next": "passed"}
 
 
+@pytest.mark.thorough
 def test_a_teardown_that_finds_its_cluster_gone_fails_only_a_test_that_has_passed(share):
     session = share("""
         @pytest.fixture
@@ -469,6 +471,7 @@ def test_a_test_uses_only_the_cluster_of_the_fixture_that_it_can_see(share, runs
     assert [len(run.list_steps(Checkpoint)) for run in runs] == [2, 1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("end", "harm", "code"),
     [

@@ -35,6 +35,7 @@ def test_only_the_first_read_of_a_public_attribute_is_a_look():
     assert (result.valid, result.valid, looks) == (False, False, ["look"])
 
 
+@pytest.mark.thorough
 def test_a_test_must_look_at_a_result_that_is_not_valid(run_pytest):
     source = """
         @pytest.fixture

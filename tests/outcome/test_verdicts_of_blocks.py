@@ -29,6 +29,7 @@ def forget(*coroutines):
 """
 
 
+@pytest.mark.thorough
 def test_a_verdict_that_the_test_has_seen_is_its_own_business(run_pytest):
     source = """
         def test_raises(fail):
@@ -63,6 +64,7 @@ def test_a_verdict_that_the_test_has_seen_is_its_own_business(run_pytest):
     assert [*session.outcomes.values()] == ["passed"] * 7
 
 
+@pytest.mark.thorough
 def test_a_swallowed_verdict_fails_its_test_and_says_what_swallowed_it(run_pytest):
     source = """
         def test_thread(fail):
@@ -210,6 +212,7 @@ def test_unittest_cannot_replace_the_verdict_of_a_fixture(run_pytest):
     assert "a fixture has raised this" in session.texts["it"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("harm", "code", "expected"),
     [("runs[-1].harm()", 0, 1), ("runs[-1].harm()", 7, 7), ("pass", 0, 0)],
@@ -278,6 +281,7 @@ def test_hypothesis_cannot_abandon_an_invalid_run_in_silence(run_pytest):
     assert "Hypothesis has abandoned this example" in session.texts["abandons"]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("change", "outcome"),
     [

@@ -95,6 +95,7 @@ def test_every_part_runs_once(checkout, repository):
     assert sorted(checkout.calls) == sorted(["install", "test", *targets])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("slow", "is_over"), [("ci-demo", True), ("none", False)])
 def test_a_run_over_its_budget_is_reported_and_still_passes(checkout, slow, is_over):
     checkout.write("date", DATE)
@@ -146,7 +147,7 @@ def test_a_command_beside_a_load_is_repeated_and_any_failure_counts(repository, 
     assert project.calls == ["run"] * 3
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 @pytest.mark.parametrize("part", ["lint", "new-python"])
 def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part):
@@ -156,6 +157,7 @@ def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part):
     assert "ci: not run: demo" in output
 
 
+@pytest.mark.thorough
 def test_a_failure_ends_its_lane(checkout):
     assert "ci: not run: box" in checkout.run("sh .ci/run lint box", status=1, FAILS="ci-lint")
 
@@ -169,7 +171,7 @@ def test_it_can_go_on_and_name_all_failures(checkout):
     assert checkout.calls[-1] == "ci-vagrant"
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("words", "status"),
     [("--list", 0), ("--help", 0), ("demo tset", 2), ("demo --without demo", 2)],
@@ -179,12 +181,13 @@ def test_questions_and_mistakes_run_nothing(checkout, words, status):
     assert not checkout.calls
 
 
+@pytest.mark.thorough
 def test_a_part_ends_at_its_deadline(checkout):
     output = checkout.run("bash .ci/run demo", status=1, HANGS="ci-demo", DEADLINE_FACTOR="0.001")
     assert "FAILED: not done after" in output
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_part_cleans_up(checkout, number, tmp_path):
     process = checkout.start(

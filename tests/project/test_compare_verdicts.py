@@ -76,6 +76,7 @@ def test_a_name_without_a_case_is_refused(load, project, capsys):
     assert "no case matches rows/99" in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_a_worker_that_dies_is_a_crash_and_is_replaced(load, project):
     side = load("sides").lay_out(project, "HEAD", project / "sides")
     worker = load("worker").Worker(side, load("selection").IMPORT_FOLDERS)

@@ -262,6 +262,7 @@ def test_the_next_node_waits_until_the_last_has_rejoined(homes, tmp_path, monkey
         cluster.wait_for_operations(20)
 
 
+@pytest.mark.thorough
 def test_a_story_has_the_declared_kind_of_a_nemesis_that_was_named_by_its_file(tmp_path):
     (tmp_path / "mine.py").write_text(
         "from splitbrain import Nemesis\n"

@@ -77,6 +77,7 @@ def phases(result: RunResult) -> list[str]:
     return [phase.name for _, phase in result.evidence.phases or ()]
 
 
+@pytest.mark.thorough
 def test_a_run_goes_through_its_phases_and_is_valid(memory: ModuleType, tmp_path: Path) -> None:
     result = carry_out(PLAN, tmp_path)
     assert result.failure is None
@@ -142,6 +143,7 @@ def test_numbers_out_of_bounds_are_refused_wherever_they_come_from(
         prepare(replace(PLAN, **{field: value}))
 
 
+@pytest.mark.thorough
 def test_a_system_that_loses_writes_is_invalid(memory: ModuleType, tmp_path: Path) -> None:
     plan = replace(PLAN, options={"forgetful": True}, nemeses=())
     result = carry_out(plan, tmp_path)
@@ -384,6 +386,7 @@ def test_the_time_until_each_node_was_ready_is_reported(
     assert "ready after 0.1 s to 5.0 s" in about(result, UNICODE)
 
 
+@pytest.mark.thorough
 def test_a_full_store_keeps_what_was_journaled_heals_and_fails_in_one_line(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -125,6 +125,7 @@ def test_code_that_somebody_elses_run_names_is_not_imported_unasked(
     assert sprung.exists() == (command[0] == "run")
 
 
+@pytest.mark.thorough
 def test_a_schedule_may_name_code_as_well(fickle: Stage, tmp_path: Path) -> None:
     sprung = tmp_path / "sprung"
     (tmp_path / "trap.py").write_text(f"open({str(sprung)!r}, 'w').close()\n")

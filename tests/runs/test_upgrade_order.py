@@ -71,6 +71,7 @@ def list_changes(plan):
     return [step.fault() for scenario in plan.scenarios for step in scenario.injects]
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("system", "there", "back"),
     [
@@ -85,6 +86,7 @@ def test_nodes_move_in_the_systems_order_and_back_in_reverse(make_plan, system, 
     assert nodes.move(fault("back", "upgrade", 1, 1, "all", rollback=True)) == back.split()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("primary", NODES)
 def test_the_path_leaves_whoever_leads_for_the_end(make_plan, primary):
     path = with_upgrade_path(make_plan(seed=1))
@@ -98,6 +100,7 @@ def test_the_path_leaves_whoever_leads_for_the_end(make_plan, primary):
     assert (sorted(whole), whole[-1]) == ([*NODES], primary)
 
 
+@pytest.mark.thorough
 def test_drawn_upgrades_keep_the_order(make_plan):
     nodes = Nodes(make_plan(nemeses=("upgrade",), time_limit_s=120.0))
     moved = [node for change in nodes.experiment.schedule for node in nodes.move(change)]
@@ -112,6 +115,7 @@ def test_other_faults_wait_for_the_last_node_if_the_order_is_needed(make_plan, t
     assert [change.kind for change in list_changes(path)] == [*kinds, "stop"]
 
 
+@pytest.mark.thorough
 def test_a_needed_order_cannot_be_broken_and_an_advised_one_can(make_plan, monkeypatch):
     monkeypatch.setattr(upgrade, "_PRIMARY_LIMIT_S", 0.0)
 

@@ -127,6 +127,7 @@ def connects_unseen(host, port):
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
+@pytest.mark.thorough
 @pytest.mark.linux
 def test_large_data_and_the_end_of_a_request_pass(relayed):
     data = os.urandom(20_000_000)
@@ -288,6 +289,7 @@ def test_a_node_that_vanishes_is_a_fault_on_its_clients():
     assert recorder.client_links == {"n2"}
 
 
+@pytest.mark.thorough
 @pytest.mark.linux
 @pytest.mark.parametrize(
     ("family", "spell"),

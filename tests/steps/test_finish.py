@@ -22,6 +22,7 @@ def test_an_anomaly_before_finish_counts(start):
         cluster.kill("n1").heal()
 
 
+@pytest.mark.thorough
 def test_steps_after_finish_work_and_are_shown_but_not_judged(start, runner):
     with pytest.warns(GuardWarning) as guards, start(bug="stale-read", load=False) as cluster:  # noqa: PT031
         assert cluster.client().write("early", 1)

@@ -115,6 +115,7 @@ def test_a_node_stopped_for_good_is_neither_started_nor_accused(splitbrain):
     assert splitbrain.run(replay=cluster.result.result.path).valid
 
 
+@pytest.mark.thorough
 def test_a_lost_majority_is_not_accused(splitbrain):
     with pytest.raises(AssertionError, match="left n2, n3 stopped"):  # noqa: PT012, SIM117
         with splitbrain.start(system="raft", nodes=3, cluster="sim") as cluster:
@@ -134,6 +135,7 @@ def test_start_ends_the_faults_of_only_its_nodes(splitbrain):
         assert not cluster.client("n3", stay=True).read("k").is_ok
 
 
+@pytest.mark.thorough
 def test_the_simulator_refuses_what_it_lacks(splitbrain):
     with splitbrain.start(system="raft", cluster="sim") as cluster:
         for step in (

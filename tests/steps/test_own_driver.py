@@ -97,6 +97,7 @@ def test_recorded_operations_are_judged(start, start_judged):
     assert "test_own_driver.py" in cluster.result.explanation
 
 
+@pytest.mark.thorough
 def test_an_exception_leaves_the_outcome_unknown_unless_it_is_a_refusal(start, start_judged):
     with start_judged as cluster:
         write(cluster, 1)
@@ -149,6 +150,7 @@ def forget_applied(cluster):
         pass
 
 
+@pytest.mark.thorough(after=1)
 @pytest.mark.parametrize(
     ("mistake", "message"),
     [
@@ -166,6 +168,7 @@ def test_a_mistake_in_recording_raises_and_accuses_nobody(start_judged, mistake,
         read(cluster, 1)
 
 
+@pytest.mark.thorough
 def test_recording_is_refused_where_nothing_would_judge_it_rightly(start):
     with start(workload="none") as cluster, pytest.raises(UsageError, match="no checker"):
         write(cluster, 1)

@@ -301,6 +301,7 @@ def test_histories_are_judged_separately_also_in_the_stored_run(start_judged):
     assert check_path(cluster.result.result.path, CheckOptions()).valid
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("wrong", [0, 1, 2])
 def test_a_reset_hides_no_anomaly_nor_does_the_stored_run(start_judged, wrong):
     with pytest.raises(AssertionError, match=r"^invalid"), start_judged as cluster:  # noqa: PT012
@@ -342,6 +343,7 @@ def test_a_write_with_an_unknown_outcome_may_take_effect_after_a_reset(start_jud
     assert cluster.result.valid
 
 
+@pytest.mark.thorough
 def test_a_reset_needs_a_paused_load_and_no_open_operation(start, start_judged):
     with start() as cluster:
         cluster.wait_for_operations(20)

@@ -62,6 +62,7 @@ def test_the_story_and_the_page_show_the_lines_of_the_test(stale):
     assert "# &lt;b&gt;" in page.read_text()
 
 
+@pytest.mark.thorough
 def test_an_event_has_one_time_on_the_page(stale):
     page = (stale.result.path / "report.html").read_text()
     story = re.findall(r'"step-\w+"><td>([\d.]+ s)</td><td>[^<]*\((\S+\.py:\d+)\)<', page)

@@ -8,6 +8,8 @@ import time
 from contextlib import suppress
 from unittest.mock import Mock
 
+import pytest
+
 from splitbrain import ConnectedClient, Ok
 from splitbrain.engine.controller.clients.client_thread import ClientThread
 
@@ -33,6 +35,7 @@ gc.collect()
 """
 
 
+@pytest.mark.thorough
 def test_it_is_not_freed_while_its_loop_runs_nor_afterwards_nor_at_exit():
     command = [sys.executable, "-c", CATCHES_EVERYTHING]
     done = subprocess.run(command, capture_output=True, timeout=100, check=False)

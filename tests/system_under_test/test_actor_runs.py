@@ -27,7 +27,7 @@ def run(**changes: Any) -> RunResult:
     return simulate(replace(PLAN, **changes))
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["counter", "ping-chains", "supervision", "accounts"])
 def test_all_workloads_are_valid(workload: str) -> None:
     result = run(workload=workload)
@@ -35,6 +35,7 @@ def test_all_workloads_are_valid(workload: str) -> None:
     assert result.verdicts["actors"].stats["handled"]
 
 
+@pytest.mark.thorough
 def test_counters_without_persistence_are_not_accused() -> None:
     kills: dict[str, Any] = {"nemeses": ("kill",), "parameters": {"decrements": 0}}
     result = run(options={"persisted": []}, **kills)

@@ -89,6 +89,7 @@ def test_invalid_answer_has_unknown_outcome_and_reason(client: Made, answer: str
     assert why in reply.error
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("code", "why"),
     [
@@ -105,6 +106,7 @@ def test_a_program_that_ends_leaves_the_outcome_unknown(client: Made, code: str,
     assert why in reply.error
 
 
+@pytest.mark.thorough
 def test_hanging_program_is_killed_with_its_children(client: Made, tmp_path: Path) -> None:
     ids = tmp_path / "ids"
     code = (
@@ -134,6 +136,7 @@ for line in sys.stdin:
     assert "the client of n2 for process 7: slow" in caplog.messages
 
 
+@pytest.mark.thorough
 def test_long_lines_and_much_standard_error_do_not_block(
     client: Made, monkeypatch: pytest.MonkeyPatch
 ) -> None:

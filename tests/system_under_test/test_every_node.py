@@ -11,6 +11,7 @@ from splitbrain.core.host import Topology
 THREE = Topology(addresses={"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"})
 
 
+@pytest.mark.thorough
 def test_nodes_that_fail_or_do_not_answer_are_left_out():
     forever = threading.Event()
 

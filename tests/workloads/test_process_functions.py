@@ -94,6 +94,7 @@ def test_clients_may_sleep_or_do_nothing():
 
 
 # The collection also finds files that earlier tests have left open.
+@pytest.mark.thorough
 @pytest.mark.filterwarnings("error", "ignore::ResourceWarning")
 def test_the_load_may_end_within_a_try():
     async def cleans_up(client):

@@ -17,7 +17,7 @@ def run_store(store="BalancedStore", faults=(KILL,), **options):
     return run
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("routes", [RARELY_N3, "123", "111111222222333333"])
 def test_a_server_that_stays_behind_is_found(routes):
     run = run_store(routes=routes, stale_s=1000.0)
@@ -49,7 +49,7 @@ def test_servers_are_known_even_if_the_whole_load_ran_under_a_fault():
     assert simulate(plan).evidence.facts["unread_servers"] == ["n3"]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("duration_s", [None, 0.5])
 @pytest.mark.parametrize(("before", "routes"), [("1", "2"), ("23", "13")])
 def test_a_failover_may_change_who_answers(before, routes, duration_s):

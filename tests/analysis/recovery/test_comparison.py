@@ -90,6 +90,7 @@ def every(count, from_s, until_s=END_S - 1, nodes=NODES):
     )
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize(
     ("fails", "status"),
     [

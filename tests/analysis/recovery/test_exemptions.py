@@ -64,7 +64,7 @@ def fail_over(node, at_s):
 # Takeovers.
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_conflicts_hide_no_node_that_never_writes_again(seed):
     assert not simulate_recovery(
@@ -73,7 +73,7 @@ def test_conflicts_hide_no_node_that_never_writes_again(seed):
     assert simulate_recovery("Optimistic", "list-append", {"amount": 1.5}, seed=seed).valid
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("store", "workload"),
     [
@@ -149,6 +149,7 @@ def test_failed_retries_are_not_taken_for_the_usual_aborts(broken_s):
 # Nodes that left, and daemons that exited.
 
 
+@pytest.mark.thorough
 def test_the_name_of_an_operation_excuses_no_node():
     assert simulate_recovery("BrokenChat", "Chat").status == "invalid"
 
@@ -209,10 +210,12 @@ def sell_out(workload, seats):
     return simulate_recovery("Theatre", workload, options, schedule=CUT, time_limit_s=2.4)
 
 
+@pytest.mark.thorough
 def test_a_stock_that_nothing_refills_may_run_out_during_a_fault():
     assert sell_out("Seats", 90).valid
 
 
+@pytest.mark.thorough
 def test_a_stock_that_is_refilled_is_unknown_with_advice():
     verdict = sell_out("RestockedSeats", 45)
     assert verdict.status == "unknown"

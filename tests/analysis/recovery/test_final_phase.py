@@ -62,6 +62,7 @@ def seconds_after_healing(run, operation):
 # Data.
 
 
+@pytest.mark.thorough
 def test_the_written_lists_are_read_whatever_rate_was_asked_for():
     kill = Fault(id="kill", kind="kill", start=At(0.1), target="all")
     run = run_of(
@@ -73,6 +74,7 @@ def test_the_written_lists_are_read_whatever_rate_was_asked_for():
     assert {key for f, key, _ in steps if f == "append"} <= read
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set", "Orders"])
 def test_a_loss_stays_invalid_and_is_not_overwritten(workload):
     run = run_of("Forgetful", workload, **ONE_NODE)
@@ -82,6 +84,7 @@ def test_a_loss_stays_invalid_and_is_not_overwritten(workload):
     assert BOUND_S <= seconds_after_healing(run, since(run, "final")[-1]) < BOUND_S + 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set", "Orders"])
 def test_nothing_is_written_before_missing_data_is_back(workload):
     run = run_of("SlowToLoad", workload, 2, **ONE_NODE)
@@ -95,6 +98,7 @@ def test_no_missing_register_is_overwritten_while_a_node_is_still_starting():
     assert "lost-write" in names(run)
 
 
+@pytest.mark.thorough
 def test_final_reads_may_derive_their_keys():
     run = run_of("SlowIndex", "IndexedOrders", 2.5)
     assert run.verdicts["recovery"].valid, why(run)
@@ -109,6 +113,7 @@ def test_nothing_is_written_while_a_key_is_unread_even_if_that_proves_nothing(mo
     assert not since(run, "retry")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", [*BUILT_IN, "OrdersWithJudgedRetries"])
 def test_retried_writes_are_read_again(workload):
     run = run_of("DropsWrites", workload, **ONE_NODE)
@@ -116,6 +121,7 @@ def test_retried_writes_are_read_again(workload):
     assert not names(simulate(without_retries(run.plan)))
 
 
+@pytest.mark.thorough
 def test_final_reads_that_run_out_of_time_leave_the_run_unknown(monkeypatch):
     monkeypatch.setattr("splitbrain.engine.controller.final.final_phase.FINAL_LIMIT_S", 0.005)
     monkeypatch.setattr("splitbrain.engine.controller.final.final_phase.FINAL_SHARE", 0)
@@ -128,6 +134,7 @@ def test_final_reads_that_run_out_of_time_leave_the_run_unknown(monkeypatch):
 # Background work.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["Orders", "UndeclaredOrders"])
 @pytest.mark.parametrize(("late_s", "status"), [(BOUND_S - 0.2, "valid"), (BOUND_S + 1, "invalid")])
 def test_reads_that_a_users_checker_rejects_are_repeated_until_the_bound(workload, late_s, status):
@@ -135,6 +142,7 @@ def test_reads_that_a_users_checker_rejects_are_repeated_until_the_bound(workloa
     assert run.status == status, why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("store", ["Backlog", "ReportedBacklog"])
 def test_a_backlog_may_drain_for_longer_than_the_bound(store):
     run = run_of(store, "Orders", 3 * BOUND_S)
@@ -149,17 +157,20 @@ def test_a_backlog_that_is_still_draining_at_the_end_is_no_loss(store):
     assert "still-draining" in rules(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("store", ["Backlog", "ReportedBacklog"])
 def test_a_backlog_that_stands_still_is_a_loss(store):
     assert "lost-order" in names(run_of(store, "Orders", FOREVER_S))
 
 
+@pytest.mark.thorough
 def test_a_reported_backlog_may_drain_for_long_once_the_load_has_seen_the_system_serve():
     kill = Fault(id="kill", kind="kill", start=At(1.0), duration_s=1.0, target=["n1"])
     run = run_of("ReportedBacklog", "Orders", 3 * BOUND_S, schedule=Schedule((kill,)))
     assert (run.status, run.evidence.settled) == ("valid", True), why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("busy_s", "status"), [(2 * BOUND_S, "valid"), (FOREVER_S, "unknown")])
 def test_the_wait_for_a_system_to_settle_is_no_outage(busy_s, status):
     run = run_of("SlowToSettle", "Orders", busy_s)
@@ -179,7 +190,7 @@ def test_answers_that_always_differ_prove_no_loss():
 # Retries.
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", [*BUILT_IN, "queue", "mutex", "Orders", "Shop"])
 def test_a_healthy_run_needs_only_one_sample_of_its_load_and_one_of_its_keys(workload):
     run = run_of("Healthy", workload)
@@ -188,6 +199,7 @@ def test_a_healthy_run_needs_only_one_sample_of_its_load_and_one_of_its_keys(wor
     assert len(since(run, "retry")) < 2 * SIZE * NODES * max(2, len(run.evidence.history.functions))
 
 
+@pytest.mark.thorough
 def test_a_users_checker_does_not_see_the_retries():
     run = run_of("Healthy", "Orders")
 
@@ -199,6 +211,7 @@ def test_a_users_checker_does_not_see_the_retries():
     assert run.verdicts["audited"].stats["orders"] == orders("main") - orders("retry")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("rate_hz", "time_limit_s"), [(10.0, 2.4), (60.0, 2.4), (500.0, 1.3)])
 def test_a_resumed_process_sends_each_operation_once_and_gets_each_outcome(rate_hz, time_limit_s):
     run = run_of("ReadOnly", "ChainedOrders", 1.5, rate_hz=rate_hz, time_limit_s=time_limit_s)
@@ -225,12 +238,14 @@ def test_a_load_that_cannot_resume_waits_for_its_nodes():
     assert run.valid, why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["UnresumableOrders", "SleepyOrders"])
 def test_writes_that_could_not_be_retried_do_not_pass_in_silence(workload):
     verdict = run_of("ReadOnly", workload, FOREVER_S, **ONE_NODE).verdicts["recovery"]
     assert verdict.warnings or not verdict.valid
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("locked_s", "status"), [(1.5, "valid"), (FOREVER_S, "invalid")])
 def test_a_workload_may_make_its_own_retries(locked_s, status):
     run = run_of("ReadOnly", "OrdersWithSteps", locked_s)
@@ -243,25 +258,28 @@ def test_a_workload_may_make_its_own_retries(locked_s, status):
 # Correct systems that refuse.
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
 def test_a_shop_that_was_sold_out_before_the_fault_is_not_accused(refusal, status):
     run = run_of("SoldOut", "UndeclaredOrders", 60, refusal, rate_hz=150.0, schedule=CUT)
     assert run.verdicts["recovery"].status == status, why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
 def test_a_shop_that_sells_out_during_the_fault_is_not_accused(refusal, status):
     run = run_of("SoldOut", "UndeclaredOrders", 90, refusal, schedule=CUT)
     assert run.status == status, why(run)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("refusal", "status"), [("fail", "unknown"), ("not-applied", "valid")])
 def test_a_shop_may_be_sold_out_while_a_node_is_still_starting(refusal, status):
     run = run_of("SoldOut", "UndeclaredOrders", 60, refusal, rate_hz=150.0, schedule=ONE_DOWN)
     assert run.verdicts["recovery"].status == status, why(run)
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("store", "workload"),
     [
@@ -300,6 +318,7 @@ def test_a_finding_that_only_retries_show_can_be_shrunk(store, anomaly, tmp_path
     assert "retry" in {item.phase for item in found.result.plan.operations}
 
 
+@pytest.mark.thorough
 def test_a_run_from_before_the_retries_keeps_its_status(tmp_path, monkeypatch):
     plan = without_retries(sickly_plan("one-redirects", time_limit_s=6.0))
     with monkeypatch.context() as patch:  # 0.7.0 excused a node that named a leader

@@ -31,7 +31,7 @@ def status_of(case: Case, *, is_compared: bool = False) -> Status:
     return result.status
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", KINDS)
 def test_the_store_is_valid_without_a_defect(workload):
     case = Case(workload=workload, defect=Defect(symptom="error", duration_s=0.0))
@@ -140,22 +140,26 @@ def test_a_users_cas_needs_no_pair_as_its_argument():
     assert simulate(case.plan()).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_errors_in_the_retries_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5, kind="write")
     case = Case(workload="register", defect=defect, tail_s=0.1, seed=65)
     assert simulate(case.plan()).status is Status.VALID
 
 
+@pytest.mark.thorough
 def test_a_node_is_not_accused_for_keys_that_time_out_everywhere():
     case = Case(workload="Shop", defect=Defect(symptom="timeout", shard=1), rate_hz=150.0)
     assert simulate(case.plan()).status is Status.UNKNOWN
 
 
+@pytest.mark.thorough
 def test_one_answer_at_the_moment_of_healing_hides_no_outage():
     case = Case(workload="queue", defect=Defect(symptom="timeout"))
     assert simulate(case.plan()).status is Status.INVALID
 
 
+@pytest.mark.thorough
 def test_errors_in_repeated_final_reads_do_not_make_a_client_unfit():
     defect = Defect(symptom="malformed", duration_s=1.5)
     case = Case(workload="set", defect=defect, seed=99, has_new_keys=True)

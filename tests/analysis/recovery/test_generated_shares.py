@@ -93,7 +93,7 @@ def test_a_tenth_of_the_writes_at_one_node_is_found_after_each_kind_of_fault(fau
     assert simulate(case.plan()).status is not Status.VALID
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("share", "tail_s"), [(0.3, -0.1), (0.6, 2 * BOUND_S), (0.2, 1.0)])
 def test_the_report_gives_the_shares_and_blames_no_key(share, tail_s):
     run = simulate(replace(LASTING, share=share, tail_s=tail_s).plan())

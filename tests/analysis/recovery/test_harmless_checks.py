@@ -31,6 +31,7 @@ def test_no_two_retries_use_a_key_at_the_same_time():
     assert retries.step(contexts[2])[0] == writes[1]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("workload", "holds"), [("register", 1), ("mutex", 0)])
 def test_clients_are_held_for_a_comparison_unless_their_leases_could_expire(workload, holds):
     steps = Inject("it", "kill", ["n1"]), AwaitFault("it", 1.0), Sleep(0.3), CompareReplicas()

@@ -137,6 +137,7 @@ def measure_final_phase_s(run):
     return (until_ns - run.evidence.phase_start_ns("final")) / 1e9
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("cites", [True, False])
 @pytest.mark.parametrize("shape", UNMENDABLE)
 def test_an_anomaly_of_the_load_needs_no_further_reads(shape, cites):
@@ -152,7 +153,7 @@ def test_a_checker_that_rejects_each_read_gets_no_more_anomalies_from_the_wait(c
     assert 0 < count_anomalies(run) <= len(first_answers)
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("cites", [True, False])
 @pytest.mark.parametrize("shape", LOSSES)
 def test_data_that_appears_just_before_the_bound_is_found(shape, cites):

@@ -67,12 +67,14 @@ def test_a_load_with_too_few_operations_goes_on_with_its_clients_and_rate_before
     assert "not_compared" not in run.verdicts["recovery"].stats
 
 
+@pytest.mark.thorough
 def test_a_load_that_ends_well_does_not_go_on():
     run = run_beyond_cut("Healthy", rate_hz=500.0)
     assert run.evidence.phase_start_ns("recover") is None
     assert run.evidence.facts["last_sample_ns"]
 
 
+@pytest.mark.thorough
 def test_the_reads_come_first_if_the_load_could_hide_a_loss():
     run = run_beyond_cut("Healthy", schedule=CUT)
     assert run.evidence.phase_start_ns("recover") is None
@@ -180,6 +182,7 @@ def test_a_run_whose_load_could_not_go_on_keeps_its_verdict(tmp_path, monkeypatc
     assert check_path(path, CheckOptions()).valid
 
 
+@pytest.mark.thorough
 def test_a_sample_is_completed_although_the_first_client_asks_a_removed_node(monkeypatch):
     stretches = []
     resume_load = Prober.resume_load

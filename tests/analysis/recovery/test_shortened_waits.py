@@ -39,7 +39,7 @@ def list_anomalies(run):
     return [anomaly.name for _, anomaly in found_anomalies(run.verdicts)]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("changes", [{}, IN_LOAD], ids=["at the end", "in the load"])
 @pytest.mark.parametrize(
     ("store", "anomaly"),

@@ -42,6 +42,7 @@ def lines_by_binutils(file: Path, program: Program) -> tuple[list[str], list[str
     return ours, [line.split()[0] for line in told.stdout.decode().splitlines()]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("flags", [("-gdwarf-4", "-no-pie"), ("-gdwarf-5", "-pie")])
 def test_the_lines_of_c_are_where_binutils_have_them(tmp_path, flags):
     file = compiled(tmp_path, "-O0", *flags)
@@ -68,6 +69,7 @@ def test_line_tables_have_the_rows_that_pyelftools_decodes(tmp_path, flags):
     assert [*sequences(table), []] == expected
 
 
+@pytest.mark.thorough
 @NEEDS_CXX
 @pytest.mark.parametrize("linked", ["other", "_ZN4core9panicking5panic17h0123456789abcdefE"])
 def test_a_class_with_a_method_main_is_no_crate_even_beside_code_in_rust(tmp_path, linked):
@@ -81,6 +83,7 @@ def test_a_class_with_a_method_main_is_no_crate_even_beside_code_in_rust(tmp_pat
     assert "store::commit" in dict(read(tmp_path / "a.out").places()).values()
 
 
+@pytest.mark.thorough
 def test_inlined_lines_keep_their_function_and_libraries_have_no_places(tmp_path):
     program = read(compiled(tmp_path, "-g"))
     assert f"counter.c:{line_of('the race')} in add" in dict(program.places()).values()
@@ -89,6 +92,7 @@ def test_inlined_lines_keep_their_function_and_libraries_have_no_places(tmp_path
     assert program.lack is None
 
 
+@pytest.mark.thorough
 def test_a_function_that_the_linker_dropped_has_no_place_in_other_code(tmp_path):
     source = tmp_path / "dropped.c"
     body = "".join(f"    sink = {number};\n" for number in range(2000))
@@ -102,6 +106,7 @@ def test_a_function_that_the_linker_dropped_has_no_place_in_other_code(tmp_path)
     assert lines == {line_of("int main", source)}
 
 
+@pytest.mark.thorough
 @NEEDS_CXX
 def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_path):
     """The linker points the lines of both to it, though their instructions may differ."""
@@ -135,6 +140,7 @@ def test_assembly_has_no_places_since_a_line_may_begin_inside_an_instruction(tmp
     assert [name for _, name in program.places()] == ["main"]
 
 
+@pytest.mark.thorough
 def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lacks(tmp_path):
     program = read(compiled(tmp_path))
     assert {name for _, name in program.places()} >= {"main", "work", "never_called"}
@@ -144,7 +150,7 @@ def test_without_lines_functions_are_the_places_and_the_program_says_what_it_lac
     assert (stripped.functions, "is stripped" in stripped.lack) == ((), True)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "folder", ["gcc/libgcc", "gcc/libstdc++-v3/src", "glibc-2.17/csu", "llvm/compiler-rt/lib"]
 )
@@ -160,12 +166,14 @@ def test_lines_of_the_compilers_runtime_are_not_taken_for_those_of_the_program(t
     assert "build it with -g" in program.lack
 
 
+@pytest.mark.thorough
 def test_sections_compressed_with_zstd_have_the_same_places(tmp_path):
     whole = compiled(tmp_path, "-g")
     subprocess.run(["objcopy", "--compress-debug-sections=zstd", whole, tmp_path / "z"], check=True)
     assert read(tmp_path / "z") == read(whole)
 
 
+@pytest.mark.thorough
 def test_the_unused_first_header_of_a_section_may_hold_anything(tmp_path):
     file = compiled(tmp_path, "-g")
     content = bytearray(file.read_bytes())
@@ -174,6 +182,7 @@ def test_the_unused_first_header_of_a_section_may_hold_anything(tmp_path):
     assert read_program("own", bytes(content)) == read(file)
 
 
+@pytest.mark.thorough
 def test_damaged_debug_information_leaves_the_symbols(tmp_path):
     file = compiled(tmp_path, "-g")
     (tmp_path / "junk").write_bytes(b"junk" * 9)
@@ -182,6 +191,7 @@ def test_damaged_debug_information_leaves_the_symbols(tmp_path):
     assert "source lines that cannot be read" in read(file).lack
 
 
+@pytest.mark.thorough
 def test_separate_debug_information_is_used_only_if_it_is_of_this_build(tmp_path):
     file = compiled(tmp_path, "-g")
     whole = read(file)
@@ -256,6 +266,7 @@ def test_a_file_that_cannot_be_read_has_no_places(content):
     assert (program.functions, program.lack.startswith("cannot be read")) == ((), True)
 
 
+@pytest.mark.thorough
 def test_a_program_is_fetched_once_and_a_huge_one_never(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     content = compiled(tmp_path, "-g").read_bytes()

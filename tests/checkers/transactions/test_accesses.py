@@ -20,6 +20,7 @@ from splitbrain.checkers.transactions.accesses import (
 VALUES = [None, 0, 5, "a", [], [5]]
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize("initial", [*VALUES, "unused"], ids=str)
 def test_only_a_read_of_the_initial_value_has_no_element(initial):
     for values in [*permutations(VALUES, 2), VALUES]:

@@ -111,7 +111,7 @@ WEAKEST = {
 """The weakest level that an anomaly rules out."""
 
 
-@pytest.mark.thorough(after=13)
+@pytest.mark.thorough(after=4)
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_anomaly_rules_out_its_levels(name):
     verdict = judge(EXAMPLES[name])
@@ -124,6 +124,7 @@ def test_anomaly_rules_out_its_levels(name):
         assert judge(EXAMPLES[name], other).status is Status.VALID
 
 
+@pytest.mark.thorough
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=scaled(200), deadline=None)
 def test_levels_match_definitions(rng: random.Random):

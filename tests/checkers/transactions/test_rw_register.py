@@ -95,6 +95,7 @@ def test_anomaly_rules_out_its_levels(name):
     assert verdict.stats["ruled_out"][0] == level
 
 
+@pytest.mark.thorough
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=scaled(200), deadline=None)
 def test_levels_match_definitions(rng: random.Random):
@@ -113,6 +114,7 @@ def test_levels_match_definitions(rng: random.Random):
         assert set(alone.stats["still_holds"]) <= holds
 
 
+@pytest.mark.thorough
 @given(st.randoms(use_true_random=False))
 @settings(max_examples=scaled(200), deadline=None)
 def test_null_and_duplicate_values_are_ambiguous(rng: random.Random):
@@ -269,6 +271,7 @@ def reads_only_what_is_committed(order) -> bool:
     return True
 
 
+@pytest.mark.thorough
 def test_read_committed_of_adya_matches_its_definition():
     seen = set()
     for seed in range(scaled(500)):

@@ -105,7 +105,7 @@ def test_causality_is_the_same_without_clocks(seed, monkeypatch):
     assert RwRegister().check(evidence).stats["ruled_out"] == expected
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("level", search.ORDERS)
 def test_long_history_with_timeouts_takes_linear_work(level, monkeypatch):
     monkeypatch.setattr(search, "WORK", 0)
@@ -134,6 +134,7 @@ def test_looking_at_conflicts_counts_as_work(monkeypatch):
     assert min(spent) > 0
 
 
+@pytest.mark.thorough
 def test_a_search_that_gives_up_is_unknown(monkeypatch):
     for name in ("WORK", "WORK_EACH", "OTHER_WORK_EACH"):
         monkeypatch.setattr(search, name, 0)

@@ -23,7 +23,7 @@ from splitbrain.core.history import History
 from splitbrain.core.operation import Outcome
 
 
-@pytest.mark.thorough(after=5)
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize("seed", range(scaled(200)))
 def test_verdicts_are_those_of_a_search_and_for_any_parts(seed, monkeypatch):
     rng = random.Random(seed)

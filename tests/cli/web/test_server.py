@@ -58,6 +58,7 @@ def test_the_table_has_every_run_the_newest_first(client):
     assert rows[0]["found"] == ["linearizable: stale-read"]
 
 
+@pytest.mark.thorough
 def test_the_terminal_lists_the_same_runs(client, store, capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "200")
     assert run_command(["list", "runs", "verdict:invalid", "--store", str(store)]) == 0
@@ -100,6 +101,7 @@ def test_unchanged_pages_are_not_resent(client):
     assert client.get("/runs.json", headers={"If-None-Match": tag}).status_code == 304
 
 
+@pytest.mark.thorough
 def test_a_run_has_its_page_and_its_archive(client, store):
     row = runs(client)[0]
     assert "stale-read" in client.get(address(row)).text
@@ -108,6 +110,7 @@ def test_a_run_has_its_page_and_its_archive(client, store):
     assert archive.read(f"{row['name']}/journal") == journal.read_bytes()
 
 
+@pytest.mark.thorough
 def test_two_runs_stand_side_by_side(client):
     names = [f"{row['family']}/{row['name']}" for row in runs(client)]
     text = client.get("/compare", params={"run": names}).text
@@ -212,6 +215,7 @@ def test_a_campaign_shows_its_failures_by_seed(client, store):
     assert "splitbrain run --system raft --seed 9<" in text
 
 
+@pytest.mark.thorough
 def test_runs_are_read_again_only_after_a_change(store, monkeypatch):
     before = Listing(store).rows()
     read = []

@@ -191,6 +191,7 @@ def test_the_socket_is_that_of_the_context_that_docker_uses(tmp_path):
     assert socket_path({**environment, "DOCKER_HOST": "unix:///x.sock"}) == "/x.sock"
 
 
+@pytest.mark.thorough
 def test_a_command_without_an_exit_status_has_not_succeeded(engine):
     engine.answers["/containers/abc/exec"] = answer({"Id": "e1"}, 201)
     engine.answers["/exec/e1/start"] = 200, b""
@@ -199,6 +200,7 @@ def test_a_command_without_an_exit_status_has_not_succeeded(engine):
         engine.execute("abc", ("ls",), b"", 1.0)
 
 
+@pytest.mark.thorough
 def test_a_container_that_ends_while_it_is_entered_leaves_a_working_agent(
     engine, tmp_path, monkeypatch
 ):

@@ -169,6 +169,7 @@ assert not is_reached()
 """
 
 
+@pytest.mark.thorough
 @needs_root
 def test_rules_expire_unless_they_are_renewed(tmp_path):
     in_namespaces(EXPIRING, tmp_path)
@@ -197,6 +198,7 @@ finally:
 """
 
 
+@pytest.mark.thorough
 @needs_root
 def test_pods_and_containers_are_found_in_control_groups_of_version_2(tmp_path):
     if "\n0::/" not in "\n" + Path("/proc/self/cgroup").read_text():

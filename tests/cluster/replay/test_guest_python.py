@@ -32,6 +32,7 @@ def _library(path: Path, source: str, *flags: str | Path) -> Path:
     return path
 
 
+@pytest.mark.thorough
 def test_a_module_gets_the_libraries_that_its_interpreter_finds_for_it(tmp_path: Path):
     """As with conda: only the interpreter says where the libraries of a wheel's module are."""
     top = tmp_path / "with space"

@@ -96,7 +96,7 @@ def test_correct_raft_is_valid_under_every_kind_of_fault() -> None:
     assert set().union(*map(took_hold, results)) == set(KINDS)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "name",
     [

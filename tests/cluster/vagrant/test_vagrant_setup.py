@@ -135,6 +135,7 @@ def test_virtualbox_of_windows_is_named_as_unusable(program, monkeypatch):
     assert "cannot use the VBoxManage.exe of Windows" in missing()[-1]
 
 
+@pytest.mark.thorough
 def test_virtualbox_starts_a_machine_once_it_is_unlocked(program, tmp_path):
     program("VBoxManage", f"[ $(wc -l <{tmp_path}/calls) -ge 3 ]")
     VirtualBox(tmp_path).start(["n1"])

@@ -41,7 +41,7 @@ def worst(result):
     return found_anomalies(result.verdicts)[0][1]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("how", [{}, {"is_async": True}, {"client_processes": 2}])
 def test_a_cut_value_is_found_by_the_run_and_by_a_later_check(tmp_path, how):
     result = run(tmp_path, "cuts", **how)

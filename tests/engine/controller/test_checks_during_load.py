@@ -86,7 +86,7 @@ def test_the_time_limit_does_not_cut_a_check_short(step, illness, options, anoma
     assert names(simulate(plan)) == {anomaly}
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("step", "illness", "options"),
     [
@@ -104,7 +104,7 @@ def test_a_correct_system_pays_a_fraction_of_a_second(step, illness, options):
     assert took_s(run) - took_s(unchecked) < 0.6
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("step", "illness", "options"),
     [
@@ -156,6 +156,7 @@ def test_overload_excuses_a_replica_that_was_stuck_during_the_load():
     assert not withdraw_overload_anomalies(verdict, starved).anomalies
 
 
+@pytest.mark.thorough
 def test_shrinking_keeps_the_check_of_a_scenario_whose_faults_it_drops():
     plan = plan_with(Sleep(0), "stuck", **DRIFTS)
     last = Scenario("cure", (REPLICAS, *crash("cure")), "last")

@@ -39,6 +39,7 @@ def test_a_node_that_only_answers_errors_has_not_recovered(stuck):
     assert verdict.stats["recovery_s"] is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set"])
 def test_it_is_asked_until_the_bound_if_the_load_ends_earlier(workload):
     assert recovery("one-down", workload=workload).status is Status.INVALID
@@ -46,6 +47,7 @@ def test_it_is_asked_until_the_bound_if_the_load_ends_earlier(workload):
     assert (slow.status, slow.warnings) == (Status.VALID, ())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("time_limit_s", [2.5, LONG_S])
 def test_a_node_that_only_reads_has_not_recovered(time_limit_s):
     (anomaly,) = recovery("one-read-only", time_limit_s=time_limit_s).anomalies
@@ -76,6 +78,7 @@ def test_a_later_restart_does_not_hide_it():
     assert anomaly.explanation.endswith("only after a later fault had restarted it")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("time_limit_s", [2.5, LONG_S])
 def test_a_former_primary_may_refuse(time_limit_s):
     run = simulate(sickly_plan("failover", time_limit_s=time_limit_s))
@@ -106,6 +109,7 @@ def test_some_faults_give_a_node_a_reason(stuck, effect, status):
     assert Recovery().check(replace(stuck, faults=faults)).status == status
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("illness", ["down", "read-only", "one-down"])
 def test_overload_does_not_excuse_prompt_refusals(illness):
     evidence = simulate(sickly_plan(illness, time_limit_s=LONG_S)).evidence
@@ -131,6 +135,7 @@ def test_overload_excuses_a_system_that_is_back_late():
     assert withdraw_overload_anomalies(verdict, starved).status is Status.UNKNOWN
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set"])
 def test_data_that_a_new_client_finds_is_not_lost(workload):
     run = simulate(sickly_plan("blind-connections", workload=workload, concurrency=2))

@@ -204,6 +204,7 @@ def replies(*given: Any) -> Callable[..., Any]:
 # Outcomes
 
 
+@pytest.mark.thorough
 def test_a_patient_client_outwaits_others_but_not_its_phase(bench: Bench):
     over, timeouts = threading.Event(), {}
 
@@ -265,6 +266,7 @@ def test_an_exception_that_escapes_the_client_is_info(bench: Bench, error: BaseE
     assert type(error).__name__ in str(bench.operations()[1].error)
 
 
+@pytest.mark.thorough(after=3)
 @pytest.mark.parametrize(
     "reply",
     [
@@ -327,6 +329,7 @@ def test_a_fail_does_not_retire_the_process(bench: Bench):
 # Clients that do not come back
 
 
+@pytest.mark.thorough
 def test_a_stuck_operation_is_info_at_its_limit_and_its_late_reply_is_a_note(bench: Bench):
     release = threading.Event()
     returned = threading.Event()
@@ -373,6 +376,7 @@ def test_stuck_threads_are_capped(bench: Bench, monkeypatch: pytest.MonkeyPatch)
     assert set(outcomes) == {Outcome.INFO}
 
 
+@pytest.mark.thorough
 def test_a_stuck_open_ends_as_info_and_is_never_sent(bench: Bench):
     release = threading.Event()
     sent: list[int] = []
@@ -393,6 +397,7 @@ def test_a_stuck_open_ends_as_info_and_is_never_sent(bench: Bench):
     assert sent == [1]
 
 
+@pytest.mark.thorough
 def test_a_client_that_cannot_be_opened_is_fail_and_opening_is_retried(bench: Bench):
     def opening(client: FakeClient) -> None:
         if len(bench.made) < 4:
@@ -407,6 +412,7 @@ def test_a_client_that_cannot_be_opened_is_fail_and_opening_is_retried(bench: Be
     assert [client.closed for client in bench.made] == [1, 1, 1, 0]
 
 
+@pytest.mark.thorough
 def test_a_dead_node_gets_few_requests(bench: Bench):
     def opening(client: FakeClient) -> None:
         raise OSError
@@ -445,6 +451,7 @@ def test_phases_keep_processes_and_clients(bench: Bench):
     assert [client.closed for client in bench.made] == [1, 1]
 
 
+@pytest.mark.thorough
 def test_a_phase_ends_at_its_limit_and_drops_invocations_of_the_future(bench: Bench):
     interpreter = bench.interpreter(concurrency=2)
     forever = delay(repeat(once("read")), 3600.0)
@@ -466,6 +473,7 @@ def test_an_exhausted_generator_still_lets_held_invocations_come_to_their_time(b
         assert start >= began + number * 20_000_000
 
 
+@pytest.mark.thorough
 def test_stopping_ends_a_phase_and_gives_up_what_does_not_return(bench: Bench):
     release = threading.Event()
     stop = threading.Event()
@@ -485,6 +493,7 @@ def test_stopping_ends_a_phase_and_gives_up_what_does_not_return(bench: Bench):
     assert "stopped" in str(stuck.error)
 
 
+@pytest.mark.thorough
 def test_ctrl_c_in_the_calling_thread_ends_the_phase_and_leaves_a_valid_history(bench: Bench):
     def stopped() -> bool:
         if interpreter.count_outcomes()["ok"] > 10:
@@ -583,6 +592,7 @@ def test_keys_are_listed_in_the_order_of_their_first_use(bench: Bench):
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("bench", [Interpreter], indirect=True)
 def test_threads_are_made_by_the_calling_thread(bench: Bench):
     """They live in its network namespace, then."""
@@ -627,6 +637,7 @@ class Broken:
         return self
 
 
+@pytest.mark.thorough(after=2)
 @pytest.mark.parametrize(
     ("where", "message"),
     [
@@ -648,6 +659,7 @@ def test_a_broken_generator_ends_the_run_with_one_line(bench: Bench, where: Any,
         interpreter.run(writes(1))
 
 
+@pytest.mark.thorough
 def test_a_full_disk_ends_the_run_and_keeps_a_valid_history(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ):

@@ -61,6 +61,7 @@ def test_overlapping_kinds_of_random_faults_stay_within_the_limit(drawing):
     assert not any("memory" in warning for warning in result.warnings)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("second_at_s", "is_warned"), [(1.5, True), (4.0, False)])
 def test_a_written_schedule_may_exceed_the_limit_with_a_warning(second_at_s, is_warned):
     first = Fault(id="a", kind="kill", start=At(1.0), duration_s=1.0, target=["n1", "n2"])

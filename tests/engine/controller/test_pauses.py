@@ -59,6 +59,7 @@ def test_shorter_pauses_are_a_warning() -> None:
     assert warning == "the controller was paused for 5.0 s of the load of 30.0 s"
 
 
+@pytest.mark.thorough
 def test_a_gap_between_ticks_is_reported() -> None:
     times = itertools.chain([0, S // 4, 60 * S], itertools.count(60 * S + 1))
     found: list[tuple[int, int]] = []

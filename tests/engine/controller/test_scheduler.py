@@ -474,6 +474,7 @@ def test_an_injection_that_others_are_in_the_way_of_lets_them_have_their_turn(st
     assert stage.states("out") == ["planned", "injecting", "active"]
 
 
+@pytest.mark.thorough
 def test_an_injection_that_never_gets_through_is_undone_and_missed(stage: Stage, monkeypatch):
     monkeypatch.setattr(fault_scheduler, "INJECT_PATIENCE_S", 0.3)
     stage.nemesis.inject_errors = [NotInjectedYetError("nobody leads")] * 1000
@@ -514,6 +515,7 @@ def test_healing_is_retried(stage: Stage):
     assert stage.nemesis.calls.count(("heal", "a")) == HEAL_ATTEMPTS
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("inject_errors", [[], [HarnessError("half-way")]])
 def test_healing_that_failed_is_tried_again_during_the_run(stage, monkeypatch, inject_errors):
     monkeypatch.setattr("splitbrain.engine.controller.faults.fault_scheduler.HEAL_AGAIN_S", 0.01)
@@ -570,6 +572,7 @@ class Starts:
         stage.nemesis.heal = heal_slowly  # type: ignore[method-assign]
 
 
+@pytest.mark.thorough
 def test_the_next_fault_waits_until_daemons_are_ready_and_others_are_healed_in_time(stage: Stage):
     starts = Starts(stage)
     stage.start(

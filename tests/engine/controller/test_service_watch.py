@@ -50,6 +50,7 @@ def test_a_node_that_never_took_writes_is_not_awaited():
     assert Journal().service.writes_again_on(["n1"])
 
 
+@pytest.mark.thorough
 def test_the_watch_and_the_model_agree_on_whether_the_system_serves_again():
     rng, seen = random.Random(1), set()
     kinds, kill = ("read", "write", "cas", "acquire"), fault("kill", 1, 2)

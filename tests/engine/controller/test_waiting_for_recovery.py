@@ -28,6 +28,7 @@ def test_a_system_that_only_reads_has_not_recovered():
     assert "ended with: database is locked" in run.verdicts["recovery"].anomalies[0].explanation
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("changes", [{}, {"overtime": True}, {"overtime": True, "retries": False}])
 def test_writes_are_tried_until_they_are_back_or_the_bound_has_passed(changes):
     assert names(simulate(sickly_plan("read-only", **changes))) == {"no-recovery"}
@@ -64,7 +65,7 @@ HUNTS = {
 }
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.thorough
 @pytest.mark.parametrize("illness", ["read-only", "down"])
 @pytest.mark.parametrize("hunt", HUNTS)
 def test_a_hunt_does_not_cure_an_outage(hunt, illness):
@@ -79,6 +80,7 @@ def test_a_hunt_does_not_cure_an_outage(hunt, illness):
     assert "cure" in {fault.id for fault in slow.schedule}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("workload", "loss"), [("register", "lost-write"), ("set", "lost-element")]
 )
@@ -94,6 +96,7 @@ def test_missing_data_is_read_again_until_the_bound(workload, loss):
     assert BOUND_S <= waited_ns / 1e9 < BOUND_S + 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", ["register", "set"])
 def test_a_valid_run_is_not_made_to_wait(workload):
     plan = sickly_plan(workload=workload, overtime=True)
@@ -102,6 +105,7 @@ def test_a_valid_run_is_not_made_to_wait(workload):
     assert run.evidence.history.start_ns[-1] - run.evidence.phase_start_ns("final") < BOUND_S * 1e9
 
 
+@pytest.mark.thorough
 def test_keys_that_fail_are_read_again_until_the_bound():
     plan = sickly_plan("bad-pages", parameters={"ops_per_key": 10})
     (anomaly,) = simulate(plan).verdicts["recovery"].anomalies
@@ -116,6 +120,7 @@ def test_keys_that_fail_are_read_again_until_the_bound():
     assert any("could not be read" in warning for warning in not_asked.warnings)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("for_s", [1.5, BOUND_S - 0.3, BOUND_S + 2])
 def test_a_system_that_warms_up_after_the_load_is_asked_until_it_answers(for_s):
     kill = Fault(id="last", kind="kill", start=At(2.0), target="all")
@@ -128,6 +133,7 @@ def test_a_system_that_warms_up_after_the_load_is_asked_until_it_answers(for_s):
         assert names(run) == {"no-recovery"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("for_s", "status"), [(7.0, "valid"), (1000.0, "unknown")])
 def test_final_reads_that_all_fail_long_after_healing_get_their_own_bound(for_s, status):
     run = simulate(sickly_plan("relapse", for_s, time_limit_s=7.0))
@@ -138,6 +144,7 @@ def test_final_reads_that_all_fail_long_after_healing_get_their_own_bound(for_s,
     assert not run.valid or final_reads >= len(keys) * 2  # each key at both nodes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("replica", "for_s", "expected"),
     [

@@ -230,6 +230,7 @@ RUNS = [
 ]
 
 
+@pytest.mark.thorough
 def test_known_skips_exactly_the_findings_that_a_hunt_accepts(tmp_path):
     entries, stored = [], []
     for number, result in enumerate(RUNS):

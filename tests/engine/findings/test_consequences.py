@@ -4,6 +4,7 @@ from copy import deepcopy
 from itertools import count
 from random import Random
 
+import pytest
 from scaling import scaled
 
 from splitbrain.analysis.consequences import LOST_OR_STALE
@@ -40,6 +41,7 @@ def run_two_primaries(rng):
         )
 
 
+@pytest.mark.thorough
 def test_every_anomaly_of_two_primaries_is_a_consequence_of_lost_writes():
     failures = set()
     for seed in range(max(20, scaled(200))):

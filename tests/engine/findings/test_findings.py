@@ -40,6 +40,7 @@ from splitbrain.engine.report.terminal.many_runs import show_many_runs
 from splitbrain.engine.store.summary_file import SummaryFile
 
 
+@pytest.mark.thorough
 def test_each_cause_is_one_finding_in_any_order_of_the_runs():
     for runs in [*permutations([*NO_SYNC, *LOCAL_READS, BAD_CATCH_UP])][::17]:
         assert {finding.variant_name: len(finding.seeds) for finding in hunted(runs).findings} == {

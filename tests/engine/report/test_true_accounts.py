@@ -88,6 +88,7 @@ def test_the_account_of_a_stale_read_is_true(stale):
     assert truth.contradictions(lines[::-1], evidence)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("true", "false"),
     [

@@ -15,7 +15,7 @@ from splitbrain.runs.simulate import simulate
 WITH_READS = [name for name in catalog.WORKLOADS if "read" in catalog.workload(name).vocabulary]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("workload", sorted({*WITH_READS} - {"bank"}))
 def test_the_client_of_a_bank_is_not_accused_in_another_workload(workload):
     run = simulate(sickly_plan("other-client", workload=workload))

@@ -249,7 +249,7 @@ def test_malformed_long_dumps_are_refused(tmp_path, monkeypatch, dump):
         load_run(path)
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize("junk", [None, [], {"cells": [{"key": 1}], "hints": [], "members": []}])
 def test_long_dump_in_unknown_format_is_unknown(junk):
     evidence = simulate(STORE).evidence

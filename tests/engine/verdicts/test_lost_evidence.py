@@ -111,7 +111,7 @@ def test_removing_a_file_never_makes_the_verdict_better(
             assert check_path(run, CheckOptions()).status is Status.UNKNOWN, file
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.thorough
 @pytest.mark.parametrize("share", [0.2, 0.5, 0.99])
 @pytest.mark.parametrize("name", ["store", "stale-read"])
 def test_a_journal_that_was_cut_is_never_shown_as_valid(
@@ -198,6 +198,7 @@ def execute_module_page(result: RunResult) -> str:
     return page(result)
 
 
+@pytest.mark.thorough
 def test_a_checker_that_does_not_need_lost_evidence_still_judges(
     stored: Callable[[str], RunResult], tmp_path: Path
 ) -> None:
@@ -206,6 +207,7 @@ def test_a_checker_that_does_not_need_lost_evidence_still_judges(
     assert check_path(run, CheckOptions(checkers=("raft",))).status is Status.UNKNOWN
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("full_at", ["traces/n2.jsonl", "result.json", "report.html"])
 def test_a_run_that_cannot_be_stored_is_not_valid_anywhere(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, full_at: str

@@ -47,7 +47,7 @@ def test_a_stored_run_points_to_its_tracebacks(splitbrain, monkeypatch):
     assert f"{path.name}/tracebacks.txt" in Checked(show_path(path), width=300).explanation
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.thorough
 @pytest.mark.parametrize(("proof", "warns"), [({}, True), ({"dropped": 3}, False)])
 def test_a_nemesis_that_proves_nothing(splitbrain, proof, warns):
     class Own(Nemesis):

@@ -222,6 +222,7 @@ def test_calls_do_not_wait_for_ever_once_the_last_worker_is_gone(
                 list(run_calls(workers, double, [(1,)]))
 
 
+@pytest.mark.thorough
 def test_an_address_without_a_scheduler_is_reported_in_one_line(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

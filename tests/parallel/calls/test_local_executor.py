@@ -155,6 +155,7 @@ def test_the_first_press_lets_what_is_under_way_end(tmp_path: Path) -> None:
     assert len(messages) == 1
 
 
+@pytest.mark.thorough
 def test_the_second_press_ends_it_at_once() -> None:
     pressed: list[int] = []
     with open_executor(workers=2) as workers:

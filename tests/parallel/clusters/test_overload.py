@@ -43,6 +43,7 @@ def test_overload_excuses_only_lateness_at_that_time(anomaly, notes, status):
     assert [record.excused for record in verdict.rules] == [anomaly] * (status == "unknown")
 
 
+@pytest.mark.thorough
 def test_a_starving_machine_is_reported_and_a_busy_one_is_not():
     samples = (
         Sample(at_s=at_s, processors=1, waited_s=at_s, runnable=2 if at_s <= 2 else 9)

@@ -54,6 +54,7 @@ def test_claim_has_the_faults_that_took_hold_even_without_a_schedule(stale, tmp_
         assert missing in text
 
 
+@pytest.mark.thorough
 def test_claim_links_to_the_guarantees_of_a_database(stale, tmp_path):
     run, failure = stale
     of_etcd = replace(run, plan=replace(run.plan, system="etcd", options={}))

@@ -337,6 +337,7 @@ def test_ctrl_c_while_workers_start_prints_no_traceback(tmp_path: Path) -> None:
     assert "of 10,000 seeds, interrupted: " in out
 
 
+@pytest.mark.thorough
 def test_second_ctrl_c_aborts_the_current_runs(tmp_path: Path) -> None:
     def press(campaign: Campaign) -> None:
         assert not campaign.runs, "the run was to take for ever"

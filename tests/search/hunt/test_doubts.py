@@ -181,6 +181,7 @@ def _await_progress(_plan):
     return _SHOWN.wait(60)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("for_s", "is_open"), [(1000.0, True), (BOUND_S / 6, False)])
 def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
     run = simulate(sickly_plan("down", for_s))
@@ -189,6 +190,7 @@ def test_a_run_that_is_stopped_during_an_outage_leaves_it_open(for_s, is_open):
     assert undecided_outage(run) is None  # it has a verdict
 
 
+@pytest.mark.thorough
 def test_a_run_that_is_stopped_while_only_reads_work_leaves_that_open():
     run = simulate(without_retries(sickly_plan("read-only", time_limit_s=3.0)))
     assert run.verdicts["recovery"].valid
@@ -209,6 +211,7 @@ def test_waiting_for_daemons_that_never_get_ready_leaves_an_outage_open(healed_s
     assert (undecided_outage(stopped) is not None) == is_open
 
 
+@pytest.mark.thorough
 def test_waiting_for_a_dead_system_to_settle_counts_as_its_outage():
     kill = Fault(id="last", kind="kill", start=At(1.0), target=["n1", "n2"])
     run = simulate(sickly_plan("down", schedule=Schedule((kill,))))

@@ -125,6 +125,7 @@ def hunt(tmp_path, monkeypatch):
     return lambda *given, **named: Hunting(tmp_path, monkeypatch, *given, **named)
 
 
+@pytest.mark.thorough
 def test_the_sweep_gets_its_share_and_screenings_are_no_runs(hunt):
     done = hunt().run(24)
     assert done.sweep_s / done.now_s == pytest.approx(0.3, abs=0.05)
@@ -165,6 +166,7 @@ def test_a_suspicion_that_trials_refute_is_dropped_and_covers_nothing_else(hunt)
     assert sum(count for _, count in hunting.planner.experience.covered) == len(hunting.trials)
 
 
+@pytest.mark.thorough
 def test_recordings_vary_and_have_every_event_of_the_default_test(hunt):
     hunting = hunt(planned())
     hunting.recording_failures = (Failure("set", "lost-element"),)

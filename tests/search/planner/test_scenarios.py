@@ -55,6 +55,7 @@ def kinds(*nemeses, system="raft"):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "promise"), [("fsync", "survives_failed_fsync"), ("corruption", "survives_corruption")]
 )

@@ -147,6 +147,7 @@ def test_a_command_has_the_addresses_and_reports_its_end():
             assert isinstance(client.invoke("anytime", None, name, 30), Fail)
 
 
+@pytest.mark.thorough
 def test_a_command_is_killed_with_its_children_and_finally_does_not_run():
     script = f"echo '{record('m', False)}' > $ANTITHESIS_OUTPUT_DIR/sdk.jsonl\n"
     directory = write(anytime_a=f"{script}sleep 99 & echo $! > pid; wait", finally_a="")

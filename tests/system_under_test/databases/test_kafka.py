@@ -65,6 +65,7 @@ def test_sent_records_are_polled_by_key(addresses: dict[str, str], acks: str | i
     logs.close()
 
 
+@pytest.mark.thorough
 def test_an_idle_client_holds_no_element_of_a_queue(workers: list[Queues]) -> None:
     idle, producer, busy = workers
     for element in (1, 2, 3):
@@ -83,6 +84,7 @@ def test_a_queue_is_not_empty_while_it_has_a_value_again(
     assert not queues._is_empty(queues._connection.consumer, queue_topic(0))
 
 
+@pytest.mark.thorough
 def test_an_aborted_transaction_certainly_did_not_happen(addresses: dict[str, str]) -> None:
     logs = opened(Logs(addresses, {}, transactional=True))
     assert isinstance(logs.invoke("send", "a", 4, LIMIT_S), Fail)
@@ -150,6 +152,7 @@ def test_failed_requests_leave_no_threads(monkeypatch):
     assert threads() <= before
 
 
+@pytest.mark.thorough
 def test_members_of_queues_that_are_no_longer_used_leave_the_group(addresses, monkeypatch):
     """A group has at most 200 members, and a run may have more queues."""
     monkeypatch.setattr(client, "MOST_MEMBERS", 2)

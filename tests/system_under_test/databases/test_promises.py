@@ -22,6 +22,7 @@ def level(system, workload, nodes=3, **options):
     return None if checked is None else checked.level
 
 
+@pytest.mark.thorough(after=12)
 @pytest.mark.parametrize(
     ("system", "workload", "nodes", "options", "expected"),
     [

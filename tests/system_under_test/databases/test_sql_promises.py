@@ -20,6 +20,7 @@ def level(system, workload, nodes, **options):
     return found and (found.level, found.setting if found.source is Source.SYSTEM else "default")
 
 
+@pytest.mark.thorough(after=10)
 @pytest.mark.parametrize(
     ("system", "workload", "nodes", "options", "expected"),
     [

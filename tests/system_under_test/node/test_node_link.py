@@ -159,6 +159,7 @@ def test_a_connection_on_which_nothing_is_acknowledged_is_replaced(
     linked(test, stall_s=0.05)
 
 
+@pytest.mark.thorough
 def test_a_connection_with_progress_or_without_traffic_is_kept() -> None:
     async def test(listener: Listener, link: Link) -> None:
         for i in range(30):

@@ -193,6 +193,7 @@ def _up(made: Cluster) -> Iterator[Cluster]:
         made.close()
 
 
+@pytest.mark.thorough
 def test_acknowledged_writes_survive_kill_9_and_a_restart(cluster: Cluster) -> None:
     for i in range(20):
         assert cluster.ask(f="append", key="list", argument=i)["applied"]
@@ -281,6 +282,7 @@ def test_requests_answers_and_errors_on_the_wire(calm: Cluster) -> None:
     }
 
 
+@pytest.mark.thorough
 def test_many_requests_on_one_connection_are_answered_in_order_of_the_log(shared: Cluster) -> None:
     client = shared.connect(shared.leader())
     for i in range(500):

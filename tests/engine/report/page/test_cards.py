@@ -118,6 +118,7 @@ def test_a_terminal_draws_the_cycle_too(skewed, capsys):
     assert re.search(r"╭▸ T1 .*\n.*↓ T1 read .*\n.*│  T2 .*\n.*╰── T2 read ", printed)
 
 
+@pytest.mark.thorough
 def test_edges_of_a_cycle_have_their_types(skewed):
     found = next(item for _, item in found_anomalies(skewed.verdicts) if item.name == "G2-item")
     assert found.edges == ("rw", "rw")
@@ -134,6 +135,7 @@ def test_edges_of_a_cycle_have_their_types(skewed):
     }
 
 
+@pytest.mark.thorough
 def test_cycles_of_earlier_releases_are_drawn_without_types(skewed):
     found = next(item for _, item in found_anomalies(skewed.verdicts) if item.cycle)
     old = replace(found, edges=())

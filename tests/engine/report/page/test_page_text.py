@@ -152,6 +152,7 @@ def test_a_history_without_times_is_drawn_in_its_order():
     assert numbers(about["operations"]["lasted"], data) == [1, 1, 1]
 
 
+@pytest.mark.thorough
 def test_100_000_operations_take_less_than_a_megabyte():
     fixed, long = (len(page(busy(count))) for count in (1, 10_001))
     assert fixed + 10 * (long - fixed) < 10**6
