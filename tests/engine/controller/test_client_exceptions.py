@@ -1,11 +1,11 @@
 """The first traceback of each kind of client exception reaches the run."""
 
-import runpy
 from contextlib import closing
 
 import pytest
 from only_clients import SYSTEM, assignment
 
+from splitbrain.catalog.plugins import load_reference
 from splitbrain.engine.controller.clients.client_processes import ClientProgram
 from splitbrain.engine.controller.clients.interpreter import Interpreter
 from splitbrain.engine.controller.clients.multiprocess_interpreter import MultiprocessInterpreter
@@ -53,7 +53,7 @@ def test_each_kind_is_kept_once(is_apart, tmp_path):
         program = ClientProgram(processes=1, module=client_process.__name__, assignment=given)
         workers = MultiprocessInterpreter(**common, program=program)
     else:
-        client = runpy.run_path(str(file))["Client"]
+        client = load_reference(f"{file}:Client")
         workers = Interpreter(**common, client_factory=client, concurrency=1)
     kept = []
     workers.exceptions.keep = kept.append
