@@ -84,6 +84,7 @@ class Cluster:
         self.ports = dict(zip(("n1", "n2", "n3"), _free_ports(3), strict=True))
         self.options = options
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.connections: list[Connection] = []
 
     def start(self, name: str) -> None:
         config = self.folder / f"{name}.json"
@@ -121,7 +122,8 @@ class Cluster:
         return status
 
     def connect(self, name: str) -> Connection:
-        return Connection(self.ports[name])
+        self.connections.append(Connection(self.ports[name]))
+        return self.connections[-1]
 
     def status(self, name: str) -> dict[str, Any]:
         connection = self.connect(name)
@@ -153,6 +155,8 @@ class Cluster:
         return good
 
     def close(self) -> None:
+        for connection in self.connections:
+            connection.close()
         for name in list(self.processes):
             self.signal(name, signal.SIGKILL)
 
