@@ -2,7 +2,6 @@
 
 import json
 import sys
-from http.client import HTTPException
 from pathlib import Path
 
 import splitbrain as sb
@@ -27,19 +26,19 @@ class Client(sb.ConnectedClient[sb.HTTPConnection]):
     def connect(self, timeout_s: float) -> sb.HTTPConnection:
         return sb.HTTPConnection(self.address, PORT, timeout=timeout_s)
 
-    def read(self, http: sb.HTTPConnection, article: sb.Value, argument: None) -> sb.Ok:
+    def read(self, http: sb.HTTPConnection, article: sb.Value, argument: None) -> sb.Reply:
         http.request("GET", f"/{article}")
         return self._receive(http)
 
-    def write(self, http: sb.HTTPConnection, article: sb.Value, cents: int) -> sb.Ok:
+    def write(self, http: sb.HTTPConnection, article: sb.Value, cents: int) -> sb.Reply:
         http.request("PUT", f"/{article}", str(cents))
         return self._receive(http)
 
-    def _receive(self, http: sb.HTTPConnection) -> sb.Ok:
+    def _receive(self, http: sb.HTTPConnection) -> sb.Reply:
         response = http.getresponse()
         body = response.read()
         if response.status != 200:
-            raise HTTPException(f"{response.status} {response.reason}")
+            return sb.Info(f"{response.status} {response.reason}")
         answer = json.loads(body)
         return sb.Ok(answer["cents"], served_by=answer["node"])
 
