@@ -4,9 +4,8 @@ import base64
 import json
 import ssl
 import subprocess
-import tempfile
+from contextlib import closing
 from http.client import HTTPSConnection
-from pathlib import Path
 
 from splitbrain import ConnectedClient, DaemonSpec, Ok, Role, System
 
@@ -21,7 +20,7 @@ def encoded(text):
 class Client(ConnectedClient):
     def __init__(self, addresses, certificate):
         self.addresses = addresses
-        self.tls = ssl.create_default_context(cafile=certificate)
+        self.tls = ssl.create_default_context(cadata=certificate)
 
     def connect(self, timeout_s):
         address = self.addresses[self.node]
@@ -57,8 +56,7 @@ class Vault(System):
             "gateway": Role(gateways),
             "balancer": Role(1, spared=True, clients=True),
         }
-        self.folder = tempfile.TemporaryDirectory()
-        self.certificate = Path(self.folder.name, "vault.pem")
+        self.certificate = None
 
     def clients_share(self, vocabulary):
         return True  # the certificate exists in this process only
@@ -83,7 +81,7 @@ class Vault(System):
         command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout - -subj /CN=vault -addext"
         argv = [*command.split(), f"subjectAltName=IP:{address}"]
         pem = subprocess.run(argv, check=True, capture_output=True).stdout
-        self.certificate.write_bytes(pem)
+        self.certificate = pem.decode()
         for node in topology.of("gateway").nodes:
             topology.host(node).put(pem, "/etc/vault.pem", mode=0o600)
 
@@ -97,7 +95,8 @@ class Vault(System):
         """Raises, and so is repeated, until a request gets through all three roles."""
         client = Client(topology.addresses, self.certificate)
         client.open(topology.client_nodes[0], 0)
-        client.read(client.connect(2), "first", None)
+        with closing(client.connect(2)) as connection:
+            client.read(connection, "first", None)
 
     def client(self, vocabulary, topology):
         return lambda: Client(topology.addresses, self.certificate)
