@@ -29,6 +29,7 @@ def one_node(name: str) -> Iterator[tuple[System, Topology]]:
         stack.callback(cluster.down)
         cluster.up()
         topology = cluster.topology
+        stack.callback(system.after_end, topology)
         system.install(cluster.host("n1"), topology)
         cluster.start({"n1": system.daemons("n1", topology)})
         if hasattr(system, "after_start"):

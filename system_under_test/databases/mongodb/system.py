@@ -71,6 +71,8 @@ _END_OF_BACKTRACE = r'"Writing fatal message","attr":\{"message":"\x5cn"'
 
 It is listed as ordinary, because it may come seconds after the messages that say what happened.
 """
+_CLOSE_LIMIT_S = 0.05
+"""Closing a connection ends its sessions, and for that the driver would wait for a stopped node."""
 
 
 @dataclass(kw_only=True, eq=False)
@@ -95,6 +97,7 @@ class MongoDb(Database):
     sets `retryReads` and `retryWrites`, and uses `with_transaction`."""
 
     _cached_connections: Connections | None = field(default=None, init=False)
+    _client_connections: list[Connections] = field(default_factory=list, init=False)
 
     name = "mongodb"
     max_value_bytes = 1_100_000
@@ -200,7 +203,16 @@ class MongoDb(Database):
     def client_options(self, kind: type[Any], topology: Topology) -> Mapping[str, Any]:
         concerns = {"w": self.w, "journal": self.journal, "readConcernLevel": self.read}
         shared = connections(topology, retries=self.retries, **concerns)
+        self._client_connections.append(shared)
         return {"shared": shared, "retries": self.retries}
+
+    def after_end(self, topology: Topology) -> None:
+        """Close all connections, which clients share and so leave open."""
+        for by_node in (self._cached_connections or {}, *self._client_connections):
+            for connection in by_node.values():
+                with pymongo.timeout(_CLOSE_LIMIT_S):
+                    connection.close()
+        self._cached_connections, self._client_connections = None, []
 
     @property
     def facts(self) -> Mapping[str, Value]:  # type: ignore[override]
