@@ -34,7 +34,8 @@ class PlainClient:
         self.addresses = addresses
 
     def open(self, node, session):
-        self.stream = socket.create_connection((self.addresses[node], PORT), 5).makefile("rwb", 0)
+        with socket.create_connection((self.addresses[node], PORT), 5) as connection:
+            self.stream = connection.makefile("rwb", 0)  # which keeps it open
 
     def invoke(self, f, key, argument, timeout_s):
         if f == "write":

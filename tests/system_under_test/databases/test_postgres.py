@@ -1,7 +1,7 @@
 """When an operation of PostgreSQL's clients may have happened despite an error."""
 
 import threading
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import psycopg
 import pytest
@@ -111,12 +111,14 @@ def test_messages_become_visible_in_the_order_of_their_offsets() -> None:
     with (
         one_node("postgres") as (system, topology),
         connect(topology.addresses["n1"], 10.0) as connection,
+        ExitStack() as stack,
     ):
         connection.execute(SLOW)
         make = system.client(LOG, topology)
         clients = [make() for _ in range(3)]
         for session, client in enumerate(clients):
             client.open("n1", session)
+            stack.callback(client.close)
         slow, fast, consumer = clients
         assert consumer.invoke("poll", "log/1", None, 10.0) == Ok([], served_by="n1")
         thread = threading.Thread(target=slow.invoke, args=("send", "log/1", "slow", 10.0))
