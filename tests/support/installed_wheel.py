@@ -17,7 +17,7 @@ import subprocess
 import sys
 import sysconfig
 import venv
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from importlib import metadata
 from pathlib import Path
@@ -84,22 +84,35 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return built
 
 
-@pytest.fixture
-def wheel_project(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """An empty project. Each test has its own environment, and may install plug-ins into it."""
+@pytest.fixture(scope="session")
+def wheel_environment(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A virtual environment with the wheel. Tests share it, since each new one compiles it anew."""
     environment = tmp_path_factory.mktemp("environment")
     venv.create(environment, symlinks=True)
     python = environment / "bin" / "python"
     install = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--offline", "--no-cache"]
     subprocess.run([*install, "--no-deps", "--python", python, wheel], check=True)
-    # Python reads no .pth files in a folder that is added this way, so the checkout stays unseen.
-    (packages,) = environment.glob("lib/python*/site-packages")
-    (packages / "dependencies.pth").write_text(f"{sysconfig.get_path('purelib')}\n")
     for name in ("pip", "pytest"):
         script = environment / "bin" / name
         script.write_text(f'#!/bin/sh\nexec "{python}" -P -m {name} "$@"\n')
         script.chmod(0o755)
-    return Project(tmp_path_factory.mktemp("project"), environment)
+    return environment
+
+
+@pytest.fixture
+def wheel_project(
+    wheel_environment: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Project]:
+    """An empty project. What a test installs into its environment is removed afterwards."""
+    (packages,) = wheel_environment.glob("lib/python*/site-packages")
+    folders = (packages, wheel_environment / "bin")
+    before = {path for folder in folders for path in folder.iterdir()}
+    # Python reads no .pth files in a folder that is added this way, so the checkout stays unseen.
+    (packages / "dependencies.pth").write_text(f"{sysconfig.get_path('purelib')}\n")
+    yield Project(tmp_path_factory.mktemp("project"), wheel_environment)
+    removed = tmp_path_factory.mktemp("installed")
+    for path in {path for folder in folders for path in folder.iterdir()} - before:
+        path.rename(removed / f"{path.parent.name}-{path.name}")
 
 
 @pytest.fixture
