@@ -24,6 +24,9 @@ def test_hosts(): pass
 @pytest.mark.embedded
 @pytest.mark.smoke
 def test_smoke(): pass
+
+@pytest.mark.wheel
+def test_wheel(): pass
 """
 MARKED = """
 import pytest
@@ -43,7 +46,7 @@ MEMBERS = {
     "cluster/vagrant/test_vagrant_death.py": {"test_machines_whose_controller_is_killed": 1},
     "cluster/containers/test_compose_runs.py": {"test_": 2},
     "cluster/kubernetes/test_kubernetes_runs.py": {"test_": 2},
-    "runs/test_overlapping_faults.py": {"test_overlapping_faults": 2},
+    "runs/test_overlapping_faults.py": {"test_overlapping_faults": 1},
     "search/sweep/test_sweeps_on_hosts.py": {"test_": 2},
     "examples/test_examples.py": {"test_sweep": 1, "test_release": 1},
 }
@@ -79,12 +82,17 @@ def collect_source(repository, tmp_path):
 
 def test_ci_has_all_that_is_not_slow_and_the_excepted_cases(collect_source):
     cases = list_cases(collect_source(TIERED, "-m", "not slow"))
-    assert cases == ["test_plain", "test_long[kept]", "test_hosts", "test_smoke"]
+    assert cases == ["test_plain", "test_long[kept]", "test_hosts", "test_smoke", "test_wheel"]
 
 
 def test_of_the_tests_on_hosts_only_smoke_is_quick(collect_source):
     cases = list_cases(collect_source(TIERED, "-m", "not slow", "--quick"))
     assert cases == ["test_plain", "test_smoke"]
+
+
+def test_ci_goes_on_with_all_that_is_not_quick(collect_source):
+    cases = list_cases(collect_source(TIERED, "-m", "not slow", "--after-quick"))
+    assert cases == ["test_long[kept]", "test_hosts", "test_wheel"]
 
 
 @pytest.mark.parametrize(

@@ -78,7 +78,7 @@ def _group_by_fixtures(item: pytest.Item) -> None:
 def _is_selected(item: pytest.Item, case: int) -> bool:
     """case: how many cases of the same test come before it."""
     is_quick = all(case < mark.kwargs.get("after", 0) for mark in item.iter_markers("thorough"))
-    if item.get_closest_marker("embedded") or item.get_closest_marker("browser"):
+    if any(map(item.get_closest_marker, ("embedded", "browser", "wheel"))):
         is_quick = is_quick and item.get_closest_marker("smoke") is not None
     if not is_quick:
         return not item.config.getoption("--quick")
