@@ -16,7 +16,7 @@ ci-new-python: test-newest-python
 
 # What `make test` left out or shortened, such as each planted bug and its control.
 ci-without-hosts:
-	$(MAKE) test-without-hosts QUICK=--after-quick WORKERS=2
+	$(MAKE) test-without-hosts QUICK=--after-quick
 	$(PYTEST) --cluster sim -m 'not slow' $(SUITES)
 
 ci-hosts:

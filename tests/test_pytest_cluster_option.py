@@ -16,7 +16,10 @@ def test_it(splitbrain, request):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has the cases in which two options clash",
+    but=["both", "own-value-like-ours", "own-in-a-subfolder"],
+)
 @pytest.mark.parametrize(
     ("folder", "conftest", "arguments", "seen"),
     [

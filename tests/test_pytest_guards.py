@@ -174,6 +174,7 @@ def test_the_setting_fails_each_guarded_test_even_if_other_warnings_are_ignored(
     assert list_failed(output) == {*GUARDED, *MISTAKEN}, output
 
 
+@pytest.mark.slow("the option only sets this filter", but=["--splitbrain-strict"])
 @pytest.mark.parametrize("option", ["--splitbrain-strict", "-Werror::splitbrain.GuardWarning"])
 def test_an_option_fails_a_guarded_test(tmp_path, option):
     output = run_pytest(tmp_path, option, "-k", "test_call")

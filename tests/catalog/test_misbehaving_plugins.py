@@ -105,14 +105,14 @@ ANY_RESULT = {
 }
 """Their result is not used, counts as true or false, or may be any JSON."""
 MANY_METHODS = {"system", "workload"}
-"""One wrapper times all calls, so CI does not wait for each method of these to hang."""
+"""One wrapper guards all calls, so CI does not let each method of these hang and exit."""
 CASES = [
     pytest.param(
         role,
         name,
         how,
-        marks=[pytest.mark.slow("CI has hangs in the other roles' methods")]
-        * (how == "hang" and role in MANY_METHODS),
+        marks=[pytest.mark.slow("CI has hangs and exits in the other roles' methods")]
+        * (how in ("hang", "exit") and role in MANY_METHODS),
     )
     for how in ("exit", "raise", "return", "hang")
     for role, names in DECLARED.items()
@@ -209,7 +209,10 @@ def test_a_method_that_misbehaves_is_named(
             assert not check_path(ending.result.path, CheckOptions()).valid
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has each culprit, and each way to fail, once",
+    but=["System.after_end-exit", "Checker.check-raise", "Workload.final-hang"],
+)
 @pytest.mark.parametrize("how", ["exit", "raise", "hang"])
 @pytest.mark.parametrize("culprit", ["System.after_end", "Checker.check", "Workload.final"])
 def test_an_invalid_history_stays_invalid(
@@ -221,7 +224,10 @@ def test_an_invalid_history_stays_invalid(
     assert LOCATION.search(str(ending.message))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has each method, and each way to hang, once",
+    but=["Generator.step-spin", "Generator.update-hang"],
+)
 @pytest.mark.parametrize("how", ["hang", "spin"])
 @pytest.mark.parametrize("culprit", ["Generator.step", "Generator.update"])
 def test_a_generator_that_hangs_during_a_fault_keeps_nothing_from_being_healed(

@@ -363,7 +363,10 @@ def test_exit_code_with_a_closed_pipe(files: Path, redirection: str, code: int) 
 SHORT_RUN = "--cluster sim --nodes 3 --nemesis none --time-limit 1 --concurrency 3 --seed 1"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "a series prints as a single run does",
+    but=["2>&1 | true; exit ${PIPESTATUS[0]}-0-", "> /dev/full-255-"],
+)
 @pytest.mark.parametrize("count", ["", "--test-count 2"])
 @pytest.mark.parametrize(
     ("redirection", "code"),

@@ -62,6 +62,7 @@ def test_only_a_new_project_is_made_strict(folder: Path) -> None:
     assert read_strictness(folder) is None
 
 
+@pytest.mark.slow("CI runs a new system, and the tests of other new plug-ins")
 @pytest.mark.embedded
 def test_the_test_of_a_new_system_passes() -> None:
     assert run_command(["new", "system", "kv"]) == VALID

@@ -72,7 +72,13 @@ def ending(program: subprocess.Popen[str]) -> tuple[int, str]:
     return program.returncode, " ".join(output.split())
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has each command, and each mistake, once",
+    but=[
+        "words0-Raises.after_start raised AttributeError-hunt",
+        "words2-SystemExit: not healthy (own.py, -count",
+    ],
+)
 @pytest.mark.parametrize(
     "command", [("hunt", "--for", "1h"), ("run", "--test-count", "10000")], ids=["hunt", "count"]
 )

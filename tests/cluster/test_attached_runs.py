@@ -85,6 +85,7 @@ def with_faults(path, *kinds):
     return path
 
 
+@pytest.mark.slow("CI has other runs against a system that is attached")
 def test_without_faults_no_login_is_made(run, foreign):
     path = foreign.file("untouched", user="nobody-at-all", key='"no-such-key"')
     code, printed = run(path, *SHORT)

@@ -51,6 +51,9 @@ def bring_up(foreign, wait_until):
     wait_until(lambda: foreign.remains() == {}, "nothing remains")
 
 
+@pytest.mark.slow(
+    "the other logins differ only in what test_ssh_config.py covers", but=["sudo", "jump"]
+)
 @pytest.mark.parametrize(
     "login_kind",
     [pytest.param(it, marks=[pytest.mark.node_python] * (it == "sudo")) for it in LOGINS],

@@ -152,6 +152,7 @@ def test_simulated_run_and_report(tmp_path):
         assert "VALID" in printed
 
 
+@pytest.mark.slow("CI has runs on an inventory, and the module that differs on macOS")
 @pytest.mark.embedded
 def test_inventory_run(foreign, tmp_path):
     path = foreign.file("from_macos")

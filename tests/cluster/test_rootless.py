@@ -238,7 +238,7 @@ def clock_code(clock_daemon) -> str:
     return clock_daemon.argv[-1]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI has drivers with xdist, and a run without root")
 @pytest.mark.packages("redis-server")
 def test_drivers_reach_their_clusters_without_root_and_with_xdist(ordinary, leaves_nothing):
     (ordinary.home / "test_drivers.py").write_text(TESTS)

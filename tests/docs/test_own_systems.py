@@ -82,6 +82,7 @@ Server(("", int(sys.argv[1])), Lines).serve_forever()
 """
 
 
+@pytest.mark.slow("CI hunts the server of the tutorial on the same page")
 @pytest.mark.embedded
 def test_a_server_of_ones_own_is_hunted_as_printed(repository: Path, folder: Path) -> None:
     page = page_of(repository, "start/your-own-system.md").replace("NAME", "mine")

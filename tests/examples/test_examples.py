@@ -9,6 +9,7 @@ import pytest
 from output_samples import read_samples, require_sample
 
 
+@pytest.mark.slow("CI has other examples of a system of one's own")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_dqlite(example):
@@ -20,6 +21,7 @@ def test_dqlite(example):
     assert not kill["missed"]
 
 
+@pytest.mark.slow("CI has the examples with a plug-in and with a driver")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_orders(example):
@@ -109,6 +111,7 @@ def test_plugin(example):
     assert "3 passed" in project.run(*tests).stdout
 
 
+@pytest.mark.slow("CI has hunts on hosts, and the files that they write for CI")
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_nightly(example):
@@ -154,6 +157,7 @@ def test_release(example, version, test, symptom):
     assert (symptom if is_rejected else "1 passed") in output.stdout
 
 
+@pytest.mark.slow("CI has the guide on Hypothesis and its smallest failing input")
 @pytest.mark.wheel
 def test_hypothesis(example):
     project = example("hypothesis")

@@ -96,7 +96,7 @@ def test_long_traces_are_fetched_during_the_load_and_freed_on_the_nodes(
     assert all(freed > 0 for freed in early.values())
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI frees long traces on nodes, and finds crashes in logs")
 def test_a_crash_is_found_in_a_long_log_that_was_freed_on_its_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +129,7 @@ def test_correct_raft_is_valid_under_every_kind_of_fault(tmp_path: Path) -> None
     assert check_path(result.path, CheckOptions()).status is Status.VALID
 
 
+@pytest.mark.slow("CI has one of these on hosts, and all in the simulator", but=["stale-read"])
 @pytest.mark.parametrize(
     "name",
     [
@@ -271,7 +272,7 @@ def own_state() -> set[str]:
     return {path.name for path in folder.iterdir()} if folder.is_dir() else set()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI interrupts each phase without hosts", but=["main"])
 @pytest.mark.parametrize("phase", ["up", "install", "main"])
 def test_ctrl_c_heals_judges_and_leaves_nothing(begin: Begin, tmp_path: Path, phase: str) -> None:
     controller = begin(tmp_path)
@@ -285,7 +286,7 @@ def test_ctrl_c_heals_judges_and_leaves_nothing(begin: Begin, tmp_path: Path, ph
     assert json.loads((controller.run() / "result.json").read_text())["interrupted"] is True
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI has runs on hosts that other signals end")
 def test_a_terminal_that_is_closed_ends_a_run_as_sigterm_does(begin: Begin, tmp_path: Path) -> None:
     """The kernel sends SIGHUP then, and refuses whatever is written."""
     ours, terminal = os.openpty()
@@ -383,7 +384,7 @@ def host_pids(controller: int) -> set[int]:
     return found
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI has two independent controllers, and parallel runs")
 def test_two_runs_at_once_do_not_disturb_each_other(tmp_path: Path) -> None:
     runs = [
         subprocess.Popen(

@@ -216,7 +216,9 @@ def test_a_host_that_dies_during_set_up_is_one_line_and_taken_down(
     assert "left" in memory.CONTROL.steps
 
 
-@pytest.mark.thorough(after=3)
+@pytest.mark.slow(
+    "CI has invoke in the test of programming errors", but=["up", "install", "start", "dump"]
+)
 @pytest.mark.parametrize("step", ["up", "install", "start", "invoke", "dump"])
 def test_a_crash_of_foreign_code_is_one_line_with_its_traceback_in_the_log(
     memory: ModuleType, tmp_path: Path, step: str
@@ -237,7 +239,10 @@ def test_a_crash_of_foreign_code_is_one_line_with_its_traceback_in_the_log(
     assert "down" in memory.CONTROL.steps
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has each place with one of the errors",
+    but=["dump-error0", "stop-error1", "get-error0", "down-error1", "left-error0"],
+)
 @pytest.mark.parametrize("error", [ZeroDivisionError("boom"), SystemExit(3)])
 @pytest.mark.parametrize("step", ["dump", "stop", "get", "down", "left"])
 def test_what_was_journaled_is_judged_wherever_foreign_code_crashes_after_the_load(
@@ -527,7 +532,9 @@ def test_simulated_clients_take_their_time_unless_a_bug_wants_more(
     assert plan.rate_hz == rate_hz
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "CI has the mistakes that come before a fault", but=["invoke", "open", "no reply"]
+)
 @pytest.mark.parametrize("where", ["invoke", "open", "after a fault", "no reply"])
 def test_a_client_with_a_programming_error_is_named_and_the_system_not_accused(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str

@@ -91,7 +91,7 @@ def load_ends_with_the_faults(monkeypatch):
     monkeypatch.setattr(RealTimeInterpreter, "run", run_phase)
 
 
-@pytest.mark.slow("CI has the pairs that begin with a kill or a pause", but=["kill", "pause"])
+@pytest.mark.slow("CI has the pairs that begin with a kill", but=["kill"])
 @pytest.mark.embedded
 @pytest.mark.usefixtures("load_ends_with_the_faults")
 @pytest.mark.parametrize("first", KINDS)

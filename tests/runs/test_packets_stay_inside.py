@@ -160,6 +160,7 @@ def test_a_run_keeps_them_inside_and_lets_the_library_reach_the_nodes(project: P
     assert (project / "reached-False").exists()
 
 
+@pytest.mark.slow("CI has a run that keeps them inside", but=["the session"])
 @pytest.mark.parametrize("imported_by", ["the session", "the run"])
 def test_a_pytest_session_keeps_them_inside(project: Path, imported_by: str) -> None:
     """A session is inside when embedded hosts are asked for, and else a run is by itself."""

@@ -240,7 +240,7 @@ def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_pat
     assert "3 faults" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI has other rows under xdist", but=["plain"])
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["plain", "xdist"])
 def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
     repeat = ("--splitbrain-seed", "5", "--splitbrain-repeat", "4", "--splitbrain-store", "store")

@@ -138,7 +138,7 @@ def test_invalid_json_ends_a_node_as_on_a_host(wish: str) -> None:
         cluster.ask(booted, wish)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("the systems share the code that keeps records", but=["raft-register"])
 @pytest.mark.parametrize(("system", "workload"), [("raft", "register"), ("store", "cart")])
 def test_reference_nodes_do_not_modify_their_records(system: str, workload: str) -> None:
     """Their records are kept over crashes as they were read."""

@@ -46,6 +46,7 @@ def is_alive(process):
         return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
 
 
+@pytest.mark.slow("CI loses Dask's workers in simulated hunts")
 def test_a_bug_is_found_while_a_worker_is_killed(tmp_path):
     project = tmp_path / "user" / "project"
     project.mkdir(parents=True)

@@ -43,6 +43,7 @@ def finding(tmp_path):
     return finding
 
 
+@pytest.mark.slow("CI has sweeps on hosts, and replays the findings of hunts")
 def test_the_finding_of_a_sweep_is_labelled_and_replayed(tmp_path, finding):
     assert "write of /var/lib/example/version" in finding["why_not_shrunk"]
     assert "only modelled" in finding["why_not_shrunk"]

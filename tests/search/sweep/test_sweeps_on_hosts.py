@@ -78,6 +78,7 @@ def test_it(cluster):
     assert "the test gave up, and then failed on what was left: still locked" in output
 
 
+@pytest.mark.slow("CI has other sweeps of tests that give up")
 def test_an_attempt_spares_the_reads_after_it_but_not_the_worker(project):
     project.write("""
 def test_it(splitbrain):

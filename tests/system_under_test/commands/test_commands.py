@@ -352,6 +352,7 @@ def test_a_daemon_asserts_and_a_foreign_run_needs_trust(capsys):
     assert not Path("ran").exists()
 
 
+@pytest.mark.slow("CI has the goals of single runs")
 @pytest.mark.embedded
 def test_a_hunt_judges_goals_over_all_runs(capsys):
     lines = (record("rare", False, "sometimes"), record("second", "SEEN", "sometimes"))

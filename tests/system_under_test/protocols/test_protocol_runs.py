@@ -26,6 +26,14 @@ class Own:
 """
 
 
+@pytest.mark.slow(
+    "CI has each database with its included client",
+    but=[
+        "EtcdProtocol--etcd-1-register",
+        "PostgresProtocol--postgres-2-list-append",
+        "MySqlProtocol-user='splitbrain'-galera-1-bank",
+    ],
+)
 @pytest.mark.parametrize(
     ("protocol", "arguments", "system", "count", "workload"),
     [
