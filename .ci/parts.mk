@@ -17,6 +17,8 @@ ci-new-python: test-newest-python
 # What `make test` left out or shortened, such as each planted bug and its control.
 ci-without-hosts:
 	$(MAKE) test-without-hosts QUICK=--after-quick
+
+ci-suites: install
 	$(PYTEST) --cluster sim -m 'not slow' $(SUITES)
 
 ci-hosts:
