@@ -18,7 +18,7 @@ def runner(tmp_path: Path) -> Runner:
     return Runner(cluster="sim", store=tmp_path / "store", seed=3)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["text"])
 @pytest.mark.parametrize("form", ["value", "file", "text"])
 def test_a_schedule_is_followed_in_whatever_form_it_comes(
     runner: Runner, tmp_path: Path, form: str
@@ -34,7 +34,7 @@ def test_a_schedule_is_followed_in_whatever_form_it_comes(
     assert {fault for fault, _ in events} == {"cut"}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_stored_run_is_a_schedule(runner: Runner) -> None:
     first = runner.run(nemeses=["kill"], time_limit_s=5.0, interval_s=2.0, rate_hz=50.0)
     assert first.result.path is not None
@@ -62,7 +62,7 @@ def test_a_schedule_that_is_not_there_fails_the_test_with_one_line(
     assert "\n" not in str(caught.value)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["partition, kill"])
 @pytest.mark.parametrize("nemeses", ["partition, kill", ["partition", "kill"], ["partition,kill"]])
 def test_names_come_as_a_list_or_by_comma(runner: Runner, nemeses: str | list[str]) -> None:
     run = runner.run(nemeses=nemeses, checkers="regular,staleness", time_limit_s=4.0, rate_hz=50.0)
@@ -120,7 +120,14 @@ def test_several_runs_give_one_verdict(runner: Runner) -> None:
     assert "no faults" not in without_evidence.explanation
 
 
-@pytest.mark.thorough(after=4)
+@pytest.mark.slow(
+    "other cases in CI take all its branches",
+    but=[
+        "arguments2-'--nodes': 0 is not a whole number",
+        "arguments4-takes a value for release=, not True",
+        "arguments5-takes True or False for keep=, not 'no'",
+    ],
+)
 @pytest.mark.parametrize(
     ("arguments", "line"),
     [

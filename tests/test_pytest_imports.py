@@ -50,7 +50,7 @@ def loaders(tmp_path_factory) -> dict[str, str]:
     return dict(map(str.split, (folder / "modules").read_text().splitlines()))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_simulated_test_imports_no_optional_part(loaders):
     assert "splitbrain.runs.execute" in loaders
     assert not loaders.keys() & {*LIBRARIES, *(f"splitbrain.{name}" for name in OWN_MODULES)}

@@ -71,7 +71,9 @@ def follow_links(page: Path) -> list[Path]:
     return [(page.parent / unquote(address)).resolve(strict=True) for address in addresses]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "other cases in CI take all its branches", but=["-n0 --splitbrain-store=kept-kept"]
+)
 @pytest.mark.parametrize(
     ("options", "store"), [("-n0 --splitbrain-store=kept", "kept"), ("-n2", "tmp/splitbrain")]
 )

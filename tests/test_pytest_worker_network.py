@@ -21,6 +21,7 @@ def test_networks():
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_worker_visits_the_network_in_which_pytest_was_started(tmp_path):
     (tmp_path / "test_it.py").write_text(TEST)

@@ -72,6 +72,7 @@ def test_local_classes_and_instances_reach_the_process_of_the_run(runner):
     assert {"a", "b"} <= checked.verdicts.keys()
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["sim"])
 @pytest.mark.parametrize("cluster", ["sim", pytest.param("embedded", marks=pytest.mark.embedded)])
 def test_a_subclass_of_a_reference_system_may_have_its_own_name(cluster, tmp_path):
     class Own(Raft):
@@ -123,7 +124,7 @@ class Own(type(catalog.system("raft", {}, seed=0))):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.usefixtures("apart")
 def test_what_a_system_declares_can_be_replayed_by_another_process(runner):
     Path("own.py").write_text(DECLARING)

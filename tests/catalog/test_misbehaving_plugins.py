@@ -256,7 +256,10 @@ def test_the_faults_after_a_failed_one_are_injected(plugins: Any, tmp_path: Path
     assert [life.took_hold for life in fault_lives(ending.result.evidence.faults)] == [False, True]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "other cases in CI take all its branches",
+    but=["Simulated.encode_request-hang", "Nemesis.inject-hang"],
+)
 @pytest.mark.parametrize("how", ["hang", "spin"])
 @pytest.mark.parametrize(
     "culprit", ["Simulated.encode_request", "Simulated.boot", "Generator.step", "Nemesis.inject"]

@@ -48,6 +48,9 @@ class Pauses(Nemesis):
 '''
 
 
+@pytest.mark.slow(
+    "other cases in CI take all its branches", but=["list options --system mine.py:Mine"]
+)
 @pytest.mark.parametrize(
     "words",
     [
@@ -57,7 +60,6 @@ class Pauses(Nemesis):
         "run --cluster sim --seed 1 --time-limit 20 --nemesis mine.py:Pauses",
     ],
 )
-@pytest.mark.thorough
 def test_annotations_may_have_names_that_only_type_checkers_import(words, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("mine.py").write_text(ONLY_FOR_TYPE_CHECKERS)

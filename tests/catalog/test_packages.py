@@ -101,7 +101,7 @@ def test_packages_have_later_kinds_where_the_system_declares_them() -> None:
     assert "wipe" not in kinds
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_nemesis_prepares_before_the_daemons_start(tmp_path: Path, control: Any) -> None:
     file = tmp_path / "ready.py"
     file.write_text(

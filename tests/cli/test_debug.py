@@ -103,7 +103,7 @@ def test(splitbrain):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["True"])
 @pytest.mark.parametrize("is_separate", [False, True])
 def test_pytest_gives_its_terminal_to_the_run(monkeypatch, is_separate):
     Path("test_stops.py").write_text(IN_PYTEST)

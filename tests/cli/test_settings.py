@@ -187,7 +187,7 @@ def test_settings_in_the_documentation_are_valid(folder, repository):
     assert "SPLITBRAIN_TIME_LIMIT=60" in text
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_store_with_accents_is_found_under_an_ascii_locale(tmp_path):
     (tmp_path / "splitbrain.toml").write_bytes('store = "été"\ncluster = "sim"\n'.encode())
     ascii_only = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}

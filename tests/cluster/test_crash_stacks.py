@@ -124,6 +124,7 @@ def test_a_library_that_the_node_cannot_load_is_not_preloaded(tmp_path, monkeypa
     assert "LD_PRELOAD" not in crash_stacks.with_stacks({}, tmp_path)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_silent_crash_on_a_host_has_frames_in_its_signature(folder):
     spec = DaemonSpec(name="kv", argv=("/opt/kv", "commit", "/opt/now"), ready_line="ready")

@@ -230,6 +230,7 @@ def test_expired_lease_heals_the_node_and_is_reported(wait_until, clock_daemon):
             cluster.down()
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_lease_is_renewed_by_a_separate_process(wait_until, clock_daemon):
     cluster = Embedded(node_count=1)
     with cluster.entered():

@@ -67,6 +67,7 @@ def test_killed_daemons_stay_down(started):
     assert running(started) == set(NODES)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_resources_are_counted_for_each_incarnation(started):
     before = started.daemons.count_resources("n3")
     assert before["stubborn"].threads == 1
@@ -79,6 +80,7 @@ def test_resources_are_counted_for_each_incarnation(started):
     assert after["stubborn"].incarnation != before["stubborn"].incarnation
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_terminate_kills_daemons_that_ignore_sigterm(started):
     proof = started.daemons.terminate("t", ["n1"])
     assert running(started) == {"n2", "n3", "n4", "n5"}
@@ -208,6 +210,7 @@ STEPS = {
 LAYER = {"kill": "k", "pause": "p", "second": "q"}
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["order5"])
 @pytest.mark.parametrize("order", list(itertools.permutations(STEPS, 2)))
 def test_daemon_runs_only_when_no_layer_holds_it(started, order):
     for ending in (order, order[::-1]):
@@ -409,6 +412,7 @@ def test_environment_data_folders_and_log_order(one):
     assert one.daemons.running("n1") == {"env": False}
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_static_daemon_works_with_the_preload(one):
     """A daemon started while a layer holds it waits for the heal."""
     spec = DaemonSpec(name="late", argv=("/bin/sleep", "1000"))

@@ -84,6 +84,7 @@ def test_silent_name_server(five):
     assert look_up(five, "n1", "n2")[0] == five.topology.addresses["n2"]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_delays_of_layers_add_up(five):
     before = state(five)
     right = five.topology.addresses["n2"]
@@ -100,6 +101,7 @@ def test_delays_of_layers_add_up(five):
     assert state(five) == before
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_busy_node_may_answer_later(five):
     """Its name server is paused for a while, as on an overloaded node."""
     host = five.host("n1")
@@ -122,6 +124,7 @@ def test_dns_fault_survives_a_reboot_and_is_healed(five):
     assert state(five) == before
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_expired_lease_heals_dns(five, wait_until):
     host = five.host("n4")
     before = state(five, "n4")

@@ -32,6 +32,7 @@ def boot_files(cluster, node):
     return cluster.host(node).run(["sh", "-c", "ls /tmp /run"]).stdout
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_reboot_keeps_files_and_address_but_not_memory(started):
     host = started.host("n1")
     host.put(b"kept", "/var/lib/kept")
@@ -109,6 +110,7 @@ def test_clock_rate_keeps_its_base_across_a_reboot(started, wait_until):
     assert abs(daemon_offset_ns(started, "n5")) < SECOND
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["poweroff"])
 @pytest.mark.parametrize("word", ["reboot", "poweroff"])
 def test_host_that_reboots_itself_comes_back(started, wait_until, word):
     host = started.host("n1")

@@ -86,6 +86,7 @@ def test_partition_is_directed_and_returns_its_rules(five, arrived):
     assert tables(five, "n1") == ""
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_asking_the_kernel_whether_it_rejects_leaves_no_rule(five):
     assert five.network.cannot_reject() is None
     assert b"reject" not in five.host("n1").run(["nft", "list", "ruleset"]).stdout

@@ -103,6 +103,7 @@ def undisturbed(cluster):
         assert host.run(["ls", "/var/lib/splitbrain/intent"]).stdout == b""
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_delay_applies_to_one_direction(echoing):
     assert echoing.network.cannot_shape() is None
     before = trip_ms(echoing, "n1", "n2")
@@ -130,6 +131,7 @@ def test_layers_add_up_and_are_healed_separately(echoing):
     undisturbed(echoing)
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["uniform"])
 @pytest.mark.parametrize("distribution", ["normal", "uniform", "pareto"])
 def test_jitter(echoing, distribution):
     fault = PacketFault(delay_ms=60, jitter_ms=15, distribution=distribution)
@@ -140,6 +142,7 @@ def test_jitter(echoing, distribution):
     assert statistics.stdev(late) > 5
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_loss_duplication_corruption_and_reordering(echoing):
     def received(**fault):
         echoing.network.shape("t", {"n1": {"n2": PacketFault(**fault)}})
@@ -171,6 +174,7 @@ def test_a_delay_lets_large_messages_through_links_with_a_small_mtu(echoing):
         set_mtu(1500)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_rate_limit(echoing):
     quick_s = send(echoing, "n4", "n5")
     echoing.network.shape("rate", {"n4": {"n5": PacketFault(rate_kbit=4000)}})
@@ -250,6 +254,7 @@ def client_trips_ms(cluster, node, count=5):
     return [late for _, late, _ in json.loads(done.stdout)]
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["out"])
 @pytest.mark.parametrize("direction", ["in", "out"])
 def test_packets_of_clients_are_late_in_one_direction_and_ssh_is_not(echoing, direction):
     fault = PacketFault(delay_ms=400)
@@ -296,6 +301,7 @@ print(number, port)
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["beside0"])
 @pytest.mark.parametrize("beside", [{}, {"n1": {"n2": PacketFault(delay_ms=1)}}])
 def test_a_held_request_arrives_at_healing_after_a_later_one(five, wait_until, beside):
     network, server, proofs = five.network, five.host("n2"), []
@@ -328,6 +334,7 @@ def test_a_held_request_arrives_at_healing_after_a_later_one(five, wait_until, b
     undisturbed(five)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_hosts_are_controlled_while_clients_reach_nobody(echoing):
     lost, nodes = PacketFault(loss=1.0), echoing.topology.nodes
     both = {CLIENTS: dict.fromkeys(nodes, lost), **{node: {CLIENTS: lost} for node in nodes}}

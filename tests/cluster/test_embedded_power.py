@@ -174,6 +174,7 @@ os.replace("/var/lib/new", "/var/lib/old")
         disks.hosts.reboot("n2")
         assert disks.host("n2").get("/var/lib/kept") == b"kept"
 
+    @pytest.mark.slow("other cases in CI take all its branches")
     def test_several_at_one_moment_and_what_the_layers_do_comes_back(self, disks, wait_until):
         sync = DaemonSpec(
             name="appender",
@@ -281,6 +282,7 @@ os.replace("/var/lib/new", "/var/lib/old")
             assert disks.host(node).run(["id", "-un"]).stdout == b"root\n"
         assert len(loops()) == 3
 
+    @pytest.mark.slow("other cases in CI take all its branches")
     def test_loop_devices_are_freed_when_the_controller_is_killed(self, wait_until):
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
         with subprocess.Popen(
@@ -297,6 +299,7 @@ os.replace("/var/lib/new", "/var/lib/old")
         wait_until(lambda: not any(disk.loop_devices(image) for image in images), "they are free")
         wait_until(lambda: not path.exists(), "its state is swept")
 
+    @pytest.mark.slow("other cases in CI take all its branches")
     def test_a_disk_can_be_full_and_says_so(self, disks):
         host = disks.host("n3")
         with pytest.raises(RemoteError) as refused:
@@ -356,6 +359,7 @@ os.replace("/var/lib/new", "/var/lib/old")
         if system != "nats":  # which loses acknowledged messages in a power cut
             assert result.status is not Status.INVALID, result.verdicts
 
+    @pytest.mark.slow("other cases in CI take all its branches")
     def test_power_fault_on_disks_in_memory_is_rejected(self, tmp_path):
         file = tmp_path / "cut.py"
         file.write_text(_NEMESIS)

@@ -45,6 +45,7 @@ def test_topology_is_known_before_up():
     assert cluster.expired() == {}
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @EMBEDDED
 def test_cluster_can_be_started_repeatedly(capsys):
     outside = own_network()
@@ -227,6 +228,7 @@ def test_up_can_be_retried_after_a_failure(monkeypatch):
             cluster.down()
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @EMBEDDED
 def test_two_clusters_in_one_process_are_isolated():
     clusters = [Embedded(node_count=3), Embedded(node_count=3)]

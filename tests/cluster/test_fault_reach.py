@@ -42,6 +42,7 @@ def heal_and_count(facet, layer):
     return facet.take_reach(layer).met
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["shape"])
 @pytest.mark.parametrize(
     "inject",
     [

@@ -157,6 +157,7 @@ def test_hosts_from_the_ssh_configuration(foreign, monkeypatch, capsys):
     assert [(row["name"], row["status"]) for row in rows] == [(n, "OK") for n in foreign.nodes]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_disks_are_unmounted_by_down(bring_up, foreign):
     cluster = bring_up("disks")
     cluster.disks.arm()
@@ -192,6 +193,7 @@ def test_hosts_are_restored_by_down(bring_up, foreign):
     outside.run(["rm", "-r", "/srv/one"])
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_restarting_daemon_is_ended_by_down(bring_up, foreign, wait_until):
     """The other daemon ends slowly, and meanwhile the first would be restarted."""
     cluster = bring_up("restarts")
@@ -253,6 +255,7 @@ def stopped_renewers(monkeypatch):
     return processes
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_hosts_are_up_only_once_their_leases_are_renewed(bring_up, stopped_renewers, monkeypatch):
     def log_in_late(host, limit_s):
         stopped_renewers[0].send_signal(signal.SIGCONT)

@@ -186,6 +186,7 @@ def test_old_python_is_reported(refusal, foreign):
     assert line.startswith("n1: /opt/old/python3 is 3.6, and 3.9 is needed (install Python 3.9")
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["None"])
 @pytest.mark.parametrize("obstacle", [None, "n1: another processor"])
 def test_attached_daemons_do_not_depend_on_the_clock_library(foreign, monkeypatch, obstacle):
     monkeypatch.setattr(

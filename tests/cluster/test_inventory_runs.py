@@ -46,6 +46,7 @@ def test_correct_raft_is_valid_under_every_kind_of_fault(foreign, tmp_path, monk
     )
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_command_uses_all_nodes_of_the_file(foreign, tmp_path, capsys):
     path = foreign.file("command")
     how = ["--nemesis", "none", "--time-limit", "1", "--store", str(tmp_path), "--json"]

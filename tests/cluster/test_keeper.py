@@ -40,7 +40,7 @@ def count(starts):
     return len(starts.read_text().splitlines()) if starts.exists() else 0
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.forks
 def test_daemon_killed_during_its_restart_stays_down(starts, wait_until, monkeypatch):
     begin, late = keeper._begin, starts.with_name("late")
@@ -60,7 +60,7 @@ def test_daemon_killed_during_its_restart_stays_down(starts, wait_until, monkeyp
     assert not daemon_records.pids(NAME)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.forks
 def test_daemon_that_ends_before_it_is_recorded_is_restarted(starts, wait_until, monkeypatch):
     record, controller = daemons._record, os.getpid()
@@ -138,7 +138,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["forks first", "without a port"])
 @pytest.mark.parametrize("how", ["plain", "leaks", "forks first", "forks later", "without a port"])
 @pytest.mark.forks
 def test_a_daemon_is_restarted_when_its_server_exits_beside_a_child(starts, wait_until, how):

@@ -13,6 +13,7 @@ _SLEEPER = DaemonSpec(name="sleeper", argv=("/bin/sh", "-c", "echo up; exec slee
 _PLACES = ("/root", "/tmp", "/run", "/dev/shm", "/etc", "/var/lib", "/var/log", "/usr/local")
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_hosts_with_empty_disks_have_nothing_of_the_run_before():
     cluster = Embedded(node_count=2)
     with cluster.entered():

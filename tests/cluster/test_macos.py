@@ -124,7 +124,7 @@ def test_pytest_plug_in(tmp_path):
     assert "1 passed" in printed
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_runs_in_worker_processes(tmp_path):
     how = ("--nemesis", "none", "--test-count", "2", "--workers", "2")
     status, printed = macos(tmp_path, "run", *SIMULATED, *how)

@@ -57,6 +57,7 @@ def connects(five):
     return attempt
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_faults_cover_a_second_address(five, shell, connects):
     shell(SECOND, "n1", "n2", "n3")

@@ -48,7 +48,7 @@ def is_alive(pid: str) -> bool:
         return False
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["apt-get"])
 @pytest.mark.parametrize("name", ["apt-get", "vagrant"])
 def test_interrupt_ends_long_programs_and_their_children(
     slow: Path, monkeypatch: pytest.MonkeyPatch, wait_until: Callable[..., None], name: str
@@ -94,7 +94,7 @@ def test_a_program_that_closes_its_outputs_is_ended_at_its_limit() -> None:
         run_program(("sh", "-c", "exec sleep 10 >/dev/null 2>&1"), limit_s=0.3)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_ctrl_c_in_the_line_callback_ends_the_program(slow: Path) -> None:
     def press(_line: str) -> None:
         raise KeyboardInterrupt

@@ -294,7 +294,7 @@ def test_run_of_an_ordinary_user_owns_its_files(ordinary, leaves_nothing):
     assert shown.returncode == 0, shown.stderr
 
 
-@pytest.mark.slow("CI has several clusters as root, and with xdist without root")
+@pytest.mark.slow("CI has several clusters as root, and a run without root")
 def test_several_clusters_work_without_root(ordinary, leaves_nothing):
     options = ("--nodes", "1", "--nemesis", "none", "--time-limit", "4", "--rate", "50", "--json")
     done = ordinary.run("-m", "splitbrain", "run", "--test-count", "3", "--workers", "2", *options)
@@ -302,6 +302,7 @@ def test_several_clusters_work_without_root(ordinary, leaves_nothing):
     assert [json.loads(line)["verdict"] for line in done.stdout.splitlines()] == ["valid"] * 3
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_exit_code_of_errors_is_kept(ordinary, leaves_nothing):
     done = ordinary.run("-m", "splitbrain.cli.main", "run", "--system", "nonsense")
     assert done.returncode == 254
@@ -341,7 +342,7 @@ def test_killed_controller_leaves_no_hosts_or_keys(ordinary, wait_until):
     assert "nothing was left behind" in ordinary.run("-m", "splitbrain.cli.main", "cleanup").stdout
 
 
-@pytest.mark.slow("CI has pytest with xdist without root")
+@pytest.mark.slow("CI has pytest with xdist as root, and a run without root")
 @pytest.mark.parametrize("chosen", ["", "embedded"])
 def test_pytest_works_without_root(ordinary, leaves_nothing, chosen):
     tests = ordinary.home / f"tests{chosen}"
@@ -361,6 +362,7 @@ def _is_installed() -> bool:
     return any(item.name == "splitbrain" for item in entry_points(group="pytest11"))
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_unpacked_packages_are_visible_to_controller_and_hosts(ordinary, leaves_nothing):
     system = ordinary.home / "cache" / "splitbrain" / "packages" / "system"
     program = system / "usr" / "bin" / "splitbrain-hello"
@@ -395,6 +397,7 @@ def _give(folder: Path, uid: int) -> None:
             os.chown(path, uid, uid)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_doctor_reports_embedded_hosts_as_usable(ordinary, leaves_nothing):
     done = ordinary.run("-m", "splitbrain.cli.main", "doctor", "--json")
     rows = {row["name"]: row for row in map(json.loads, done.stdout.splitlines())}

@@ -13,6 +13,7 @@ from splitbrain.runs.hosts.kept_hosts import KeptHosts
 pytestmark = pytest.mark.embedded
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd")
 def test_leader_of_etcd_stops_last_and_no_lease_is_renewed(tmp_path):
     runner = Runner(cluster="embedded", store=tmp_path, seed=1)
@@ -29,6 +30,7 @@ def test_leader_of_etcd_stops_last_and_no_lease_is_renewed(tmp_path):
     assert all(times[node][-1] <= times[leader][0] for node in cluster.others(leader))
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_later_test_on_kept_hosts_starts_no_program_by_ssh(foreign, tmp_path, monkeypatch):
     programs, perform = [], SshHost._perform
 

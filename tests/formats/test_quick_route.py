@@ -286,7 +286,7 @@ def _long_history(rng):
     return events
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["0", "2", "7"])
 @pytest.mark.parametrize("seed", range(10))
 def test_blocks_of_any_size_and_content(seed, tmp_path, monkeypatch):
     rng, quick = random.Random(seed), 0

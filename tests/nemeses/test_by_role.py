@@ -51,7 +51,7 @@ def drawn(drawing: str, seed: int, **fields) -> list[ResolvedFault]:
     return found
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.slow("other cases in CI take all its branches", but=["even", "mixed", "catch-up"])
 @pytest.mark.parametrize("drawing", FOR_ROLES)
 def test_a_random_fault_hits_one_role_and_never_a_spared_one(drawing: str) -> None:
     hit = set()

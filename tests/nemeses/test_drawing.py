@@ -77,7 +77,7 @@ def test_every_fault_can_be_resolved(
         assert victims[fault.id]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["episodes"])
 @pytest.mark.parametrize("drawing", DRAWINGS[1:])
 def test_everything_that_can_be_expressed_is_drawn(drawing: str) -> None:
     context = DrawContext(

@@ -140,6 +140,7 @@ def test_a_trap_that_nothing_springs_says_so_and_leaves_no_tracer() -> None:
             pass
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["ext4"])
 @pytest.mark.embedded
 @pytest.mark.skipif(disk_reason() is not None, reason=str(disk_reason()))
 @pytest.mark.parametrize(

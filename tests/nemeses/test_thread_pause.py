@@ -167,6 +167,7 @@ def is_untouched(cluster):
     return output(cluster, f"echo {TRACER}; {HAS_ITS_CODE}").split() == ["0", "True"]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_pauses_widen_a_race_and_tell_which_code_ran(tmp_path):
     with counter(tmp_path) as cluster:
@@ -315,6 +316,7 @@ def test_a_thread_that_is_born_while_the_tracer_comes_meets_no_breakpoint_alone(
     trace(COMES_AND_LEAVES, compiled(tmp_path, "-g", source=COUNTER.with_name("breeder.c")), "live")
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_paused_thread_does_not_run_into_a_breakpoint_when_the_tracer_is_killed(tmp_path):
     trace(DIES_DURING_A_PAUSE, compiled(tmp_path, "-g"), REPORT)

@@ -121,6 +121,9 @@ def finish(call, *arguments):
     raise AssertionError(f"{call.__name__} does not finish")
 
 
+@pytest.mark.slow(
+    "other cases in CI take all its branches", but=["`power`-power-{'stay_off': True}"]
+)
 @pytest.mark.parametrize(("name", "kind", "params"), FAULTS, ids=str)
 def test_a_client_sees_what_the_manual_says(testbed, name, kind, params):
     nemesis = catalog.nemesis(kind)

@@ -62,6 +62,7 @@ def test_a_load_must_read_the_keys_that_it_writes(tmp_path, key, status):
         assert judged.verdicts["stats"].stats["keys_read_back"] == 1
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_node_that_no_client_reached_is_named(tmp_path):
     memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"

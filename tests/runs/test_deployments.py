@@ -296,6 +296,7 @@ def test_a_rolling_restart_stops_at_a_node_that_does_not_start(homes, tmp_path):
     assert life.hit("ends-process") == {"n1"}
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_build_that_does_not_start_is_invalid(plan, homes, tmp_path):
     plan = replace(plan, node_count=2, rate_hz=20, upgrade_to=Build(home=homes[3]))

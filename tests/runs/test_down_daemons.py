@@ -78,6 +78,7 @@ def run(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["True-no-recovery"])
 @pytest.mark.parametrize(("is_vital", "name"), [(False, "daemon-down"), (True, "no-recovery")])
 def test_a_daemon_that_does_not_start_again_is_named_with_its_last_line(run, is_vital, name):
     result = run(KILL, fails="[2-9]", is_vital=is_vital)
@@ -89,6 +90,7 @@ def test_a_daemon_that_does_not_start_again_is_named_with_its_last_line(run, is_
         assert anomaly.signature == "torn log"
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["2-valid"])
 @pytest.mark.parametrize(("fails", "status"), [("2", Status.VALID), ("[2-9]", Status.INVALID)])
 def test_a_daemon_that_may_have_lacked_its_peers_is_started_once_more(run, fails, status):
     result = run(structs.replace(KILL, target="all"), fails=fails, shown="cat")
@@ -97,6 +99,7 @@ def test_a_daemon_that_may_have_lacked_its_peers_is_started_once_more(run, fails
     assert result.verdicts["logs"].status is Status.INVALID  # the traceback did end it
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_an_earlier_crash_is_no_reason_for_a_second_start(run):
     later = structs.replace(KILL, id="kill-2", start=At(1.0))
     result = run(structs.replace(KILL, duration_s=0.3), later, fails="[23]")

@@ -308,7 +308,7 @@ def test_a_terminal_that_is_closed_ends_a_run_as_sigterm_does(begin: Begin, tmp_
     assert said["verdicts"]["linearizable"]["status"] == "valid"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_second_ctrl_c_tears_down_at_once(begin: Begin, tmp_path: Path) -> None:
     controller = begin(tmp_path)
     controller.wait_for(lambda: "main" in controller.phases())
@@ -322,6 +322,7 @@ def test_a_second_ctrl_c_tears_down_at_once(begin: Begin, tmp_path: Path) -> Non
     assert await_death(children) == set()
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_controller_killed_with_9_leaves_no_host_and_a_run_that_can_be_judged(
     begin: Begin, tmp_path: Path
 ) -> None:

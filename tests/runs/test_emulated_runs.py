@@ -130,13 +130,13 @@ def test_a_run_that_differs_is_reported(machine: Machine, report: Callable[..., 
     assert "the repeated run differs: only 1 of 3 have this hash" in report("run", *BUG)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_repetitions_can_be_left_out(machine: Machine, report: Callable[..., str]) -> None:
     assert "replayed" not in report("run", *BUG, "--repetitions", "0")
     assert len(machine.plans) == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_simulated_runs_are_repeated_on_request(report: Callable[..., str]) -> None:
     simulated = ["run", *BUG[:-1], "sim"]
     assert "replayed" not in report(*simulated)
@@ -199,7 +199,7 @@ def test_each_candidate_of_a_shrink_is_run_once(
     assert {outcome for _, outcome in lines} == {"", "no "}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_run_is_shrunk_without_its_branch(
     machine: Machine, report: Callable[..., str], tmp_path: Path
 ) -> None:

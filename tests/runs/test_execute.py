@@ -92,7 +92,7 @@ def test_a_run_goes_through_its_phases_and_is_valid(memory: ModuleType, tmp_path
     }
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_stored_run_is_shown_and_checked_with_the_same_result(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -161,7 +161,7 @@ def test_the_same_seed_draws_the_same_schedule(memory: ModuleType, tmp_path: Pat
     assert first.schedule
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_stored_schedule_and_pinned_targets_are_replayed(
     memory: ModuleType, tmp_path: Path
 ) -> None:
@@ -414,7 +414,7 @@ def test_a_full_store_keeps_what_was_journaled_heals_and_fails_in_one_line(
     assert len(result.evidence.history or ()) > 0
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_controller_that_is_killed_leaves_a_run_that_can_be_judged(tmp_path: Path) -> None:
     code = f"""
 import os, signal, sys

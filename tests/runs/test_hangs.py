@@ -188,6 +188,7 @@ def test_a_run_names_an_agent_that_never_answers_and_heals_the_others(tmp_path, 
     assert healed == {"n2", "break"}
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_stopped_agent_is_replaced(tmp_path, monkeypatch):
     result, healed = with_broken_agent(STOPS_AGENT, tmp_path, monkeypatch)
@@ -235,7 +236,7 @@ def ending(*words, is_interrupted=False):
     return program.returncode, output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["Blocks-3600-13"])
 @pytest.mark.parametrize(
     ("system", "limit", "line"), [("Backtracks", "2", 8), ("Blocks", "3600", 13)]
 )
@@ -246,7 +247,7 @@ def test_code_that_keeps_the_interpreter_lock_ends_at_its_limit_or_a_signal(syst
     assert f"splitbrain: after_start (hanging.py, line {line}) has kept Python's" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_process_that_is_suspended_or_calls_no_plugin_is_not_killed():
     with subprocess.Popen([sys.executable, "-c", IS_SUSPENDED]) as program:
         os.waitpid(program.pid, os.WUNTRACED)
@@ -264,7 +265,7 @@ def test_a_signal_stops_the_runs_of_workers_although_a_fault_is_not_healed():
     assert "was not healed within" not in output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_code_that_keeps_the_interpreter_lock_ends_pytest():
     Path("test_it.py").write_text(IN_PYTEST)
     argv = [sys.executable, "-m", "pytest", "--basetemp=temporary", "test_it.py"]

@@ -32,6 +32,7 @@ class Logging(MemorySystem):
 '''
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["reboot"])
 @pytest.mark.parametrize("kind", ["kill", "reboot"])
 def test_logs_are_followed_through_a_restart_and_a_missing_part_is_named(tmp_path, kind):
     memory = Path(__file__).parents[1] / "testdata/plugins/memory.py"

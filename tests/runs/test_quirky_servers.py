@@ -43,6 +43,7 @@ def test_the_floor_of_a_workload_counts_without_a_checker_for_it():
     assert stats.parameters() == {"floor_during": 7, "floor_after": 2}
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_old_keys_that_a_workloads_own_read_cannot_read(run):
     options = {"quirk": "loses-index", "bound_s": 3.0}
     result = run(KILL, workload=f"{FILE}:Audited", rate_hz=20.0, options=options)
@@ -58,12 +59,14 @@ def test_a_server_that_needs_time_after_the_last_kill(run, quirk):
     assert result.valid, result.verdicts
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_server_that_stops_at_a_disk_error(run):
     full = {"shape": "full"}
     result = run(Fault(id="disk", kind="disk", start=At(1.0), target=["n1"], params=full))
     assert result.valid, result.verdicts
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["cut off"])
 @pytest.mark.parametrize("fault", [KILL, CUT], ids=["killed", "cut off"])
 def test_an_application_whose_only_database_is_out(run, fault):
     result = run(fault, system=f"{FILE}:Application", node_count=2)
@@ -71,6 +74,7 @@ def test_an_application_whose_only_database_is_out(run, fault):
     assert "nothing-could-serve" in {record.rule for record in result.verdicts["stats"].rules}
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["syncs-valid"])
 @pytest.mark.parametrize(("quirk", "status"), [("syncs", "valid"), ("syncs-again", "invalid")])
 def test_a_server_must_not_just_retry_a_failed_fsync(run, quirk, status):
     fault = Fault(id="fsync", kind="fsync", start=At(1.0), duration_s=1.0, target=["n1"])

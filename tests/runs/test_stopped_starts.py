@@ -51,6 +51,7 @@ class Endless:
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["install", "after start"])
 @pytest.mark.embedded
 @pytest.mark.parametrize("phase", ["install", "start", "output", "after start"])
 def test_a_start_that_would_take_for_ever_ends_soon_when_it_is_stopped(

@@ -63,6 +63,7 @@ class Files:
         return tuple(node for node, text in answers.items() if text)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_all_of_them_in_one_run(tmp_path: Path) -> None:
     pause = Fault(id="pause", kind="pause", start=At(0.5), duration_s=1.0, target="leader")
     again = Fault(id="again", kind="kill", start=After("pause", 0.2), duration_s=0.5, target=["n1"])

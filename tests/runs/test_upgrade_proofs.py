@@ -109,7 +109,7 @@ def test_an_upgrade_that_the_node_did_not_run_is_unknown(
     assert 'id="builds"' in page(result)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["False"])
 @pytest.mark.embedded
 @pytest.mark.parametrize("starts", [True, False])
 def test_a_path_against_advice_is_taken_and_the_report_says_so(homes, tmp_path, starts):

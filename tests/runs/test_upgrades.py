@@ -84,6 +84,7 @@ def test_other_faults_are_healed_while_an_upgrade_waits_for_their_nodes(
     assert all(fault != "kill" for fault, _ in order[: order.index(("up", "active"))])
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_an_upgrade_that_fails_is_missed_with_the_last_lines_of_the_log(tmp_path: Path) -> None:
     *found, _ = events(upgrade(release="3.0"), tmp_path)

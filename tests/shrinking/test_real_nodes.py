@@ -386,7 +386,7 @@ def test_runs_that_tested_too_little_do_not_count(run, why):
     assert why in attempt_of(LOST, run).why_not_counted
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["measured2"])
 @pytest.mark.parametrize("measured", [Tally(4, 4), Tally(1, 1), Tally(4, 8), Tally(1, 8)])
 def test_required_runs_are_the_fewest_that_make_a_miss_unlikely(measured):
     from scipy.stats import betabinom  # slow to import

@@ -100,7 +100,7 @@ def leaping(seconds):
     return now
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["100-True"])
 @pytest.mark.parametrize(("seconds", "is_minimal"), [(100, True), (1000, False)])
 def test_time_limit_on_a_busy_machine(seconds, is_minimal, tmp_path):
     _, result = failing("stale-read", tmp_path)

@@ -73,6 +73,7 @@ def test_files_and_commands(splitbrain):
     assert re.search(r"cannot repeat the step at test_operating_on_hosts.py:\d+: its data", problem)
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_more_commands_run_in_the_background_than_a_connection_has_channels(splitbrain):
     with splitbrain.start(system=Single, workload="none") as cluster:
         sleepers = [cluster.run("n1", "sleep 985", wait=False) for _ in range(CHANNELS + 1)]
@@ -110,6 +111,7 @@ def test_start_waits_for_a_daemon_that_is_exiting_or_was_only_launched(splitbrai
         cluster.run("n1", "redis-cli ping")
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_start_notices_an_exit_just_after_the_port_has_opened(splitbrain):
     failing = wrapped('"$@" & until redis-cli ping; do :; done; sleep 0.25; kill $!; exit 3')
     with splitbrain.start(system=Single, workload="none", stopped="all") as cluster:
@@ -257,6 +259,7 @@ class NeverSettled(Single):
         return None if len(topology.nodes) == 2 else "no quorum"
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.timeout(120)
 def test_without_a_workload_the_end_does_not_wait_for_a_lost_quorum(splitbrain):
     with splitbrain.start(system=NeverSettled, nodes=2, workload="none") as cluster:

@@ -46,6 +46,7 @@ def get(cluster, path):
         return reply.status
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_crash_fails_the_test_though_its_assertions_hold(splitbrain):
     with splitbrain.start(system=Web, workload="none", expect="daemon-down") as cluster:
         assert get(cluster, "/abort") == 200

@@ -55,6 +55,7 @@ class Plain(Single):
         return lambda: PlainClient(topology.addresses)
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["Plain-None-False"])
 @pytest.mark.parametrize(
     ("system", "processes", "keeps_session"),
     [
@@ -81,6 +82,7 @@ def test_the_first_operation_after_a_restart_works(splitbrain, system, processes
     assert (write.session == read.session) == keeps_session
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_clients_reconnect_across_finish(splitbrain):
     with splitbrain.start(system=Single, load=False) as cluster:
         first, second = cluster.client(session=0), cluster.client(session=1)
@@ -93,6 +95,7 @@ def test_clients_reconnect_across_finish(splitbrain):
         assert second.read("k").result == 3
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_healing_raises_until_the_daemon_is_repaired(splitbrain):
     with splitbrain.start(system=Single, rate=30) as cluster:
         with cluster.stop("n1") as down:

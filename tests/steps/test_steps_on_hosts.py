@@ -63,6 +63,7 @@ def test_it(splitbrain):
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["9-options0"])
 @pytest.mark.embedded
 @pytest.mark.parametrize(
     ("number", "options"), [(signal.SIGKILL, ()), (signal.SIGINT, ("--cluster=embedded",))]

@@ -36,8 +36,8 @@ def ask_etcd(cluster, node, path, **body):
         return json.load(connection.getresponse())
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
-@pytest.mark.thorough
 @pytest.mark.packages("etcd-client")
 def test_an_etcd_is_mirrored_to_another(splitbrain):
     with splitbrain.start(system=Mirrored, rate=10) as cluster:

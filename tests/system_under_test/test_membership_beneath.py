@@ -54,7 +54,7 @@ def test_raft_is_correct_whatever_the_failure_detector_reports() -> None:
     assert traced(result, "membership-doubt")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_dead_leader_is_replaced_before_the_election_timeout() -> None:
     took_ns = {}
     for membership in (False, True):

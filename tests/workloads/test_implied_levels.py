@@ -99,7 +99,9 @@ def is_invalid(name: str, level: str, evidence: Evidence) -> bool:
     return any(checker.check(evidence).anomalies for checker in checkers)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "other cases in CI take all its branches", but=["monotonic-increment-session realtime"]
+)
 @pytest.mark.parametrize(("workload", "change", "levels"), CHAINS)
 def test_a_stronger_level_passes_nothing_that_a_weaker_one_rejects(workload, change, levels):
     seen = set()

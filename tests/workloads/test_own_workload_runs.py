@@ -35,13 +35,13 @@ def failed(tmp_path_factory):
     return execute(replace(plan, workload=FOUR_KEYS), store=store, monitor=NullMonitor())
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_bug_is_found_and_replayed_exactly(failed):
     assert failed.verdicts["linearizable"].status is Status.INVALID
     assert simulate(load_replay(failed.path).plan).trace_hash == failed.trace_hash
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_failure_shrinks(failed, tmp_path):
     shrunk = shrink(failed.path, store=tmp_path, monitor=NullMonitor())
     assert shrunk.result.status is Status.INVALID

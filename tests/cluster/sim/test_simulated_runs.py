@@ -219,7 +219,7 @@ class Turns(Register):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_workers_see_each_others_events_at_once(tmp_path: Path) -> None:
     (tmp_path / "turns.py").write_text(TURNS)
     plan = Plan(

@@ -96,7 +96,7 @@ def test_another_thread_reports_a_stall_while_this_one_blocks() -> None:
     assert "virtual time has stood still" in messages[0]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_blocked_node_is_reported_with_its_seed(tmp_path: Path) -> None:
     (tmp_path / "blocks.py").write_text(BLOCKS)
     command = [sys.executable, "-m", "splitbrain", "run", "--cluster", "sim", "--test-count", "2"]

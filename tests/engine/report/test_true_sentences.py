@@ -153,6 +153,7 @@ class Grumbler(MemorySystem):
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_run_records_where_the_teardown_begins_in_an_undated_log(tmp_path):
     memory = Path(__file__).parents[2] / "testdata/plugins/memory.py"

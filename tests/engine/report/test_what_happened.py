@@ -139,7 +139,7 @@ def told(
     return [line.strip() for line in step_lines(account, steps)]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 @settings(max_examples=300, deadline=None)
 @given(operations(), faults(), elections)
 def test_each_step_is_in_the_evidence(proof, lives, elected):

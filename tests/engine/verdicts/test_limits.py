@@ -76,6 +76,7 @@ def run(tmp_path: Path) -> RunDirectory:
     return made
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_header_cannot_raise_the_limits(command):
     took = command("check", HOSTILE / "bomb.jsonl", "--time-limit", 1, "--memory-limit", 200)
     assert took.status == 2
@@ -130,6 +131,10 @@ def test_a_slow_regular_expression_of_a_run_is_harmless(run, command):
     assert "crashed" not in took.out
 
 
+@pytest.mark.slow(
+    "other cases in CI take all its branches",
+    but=["traces/n1.jsonl-content0-n1.jsonl:1: this is not a trace"],
+)
 @pytest.mark.parametrize(
     ("name", "content", "reason"),
     [
@@ -157,6 +162,7 @@ def test_a_journal_of_forged_marks_is_refused_quickly(run, command):
     assert took.processor_s < 5 * usual
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_the_time_limit_applies_to_every_checker(run, command):
     slow = run.path / "slow.py"
     slow.write_text(

@@ -137,6 +137,7 @@ def test_a_path_that_workers_would_call_otherwise_is_refused(
     assert "use a path relative to the working directory" in done.stderr
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_client_that_is_killed_loses_nothing_that_was_found(
     cluster: Programs, project: Path
 ) -> None:

@@ -80,7 +80,7 @@ def test_a_scheduler_without_workers_is_reported(
         open_executor(dask=programs.address).__enter__()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_results_and_errors_come_back(cluster: Programs) -> None:
     with open_executor(dask=cluster.address) as workers:
         assert workers.width == 1
@@ -114,7 +114,7 @@ def test_the_call_of_a_dead_worker_is_retried(cluster: Programs, tmp_path: Path)
         assert int(began.read_text()) != first
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_calls_of_a_dead_client_are_cancelled(cluster: Programs, tmp_path: Path) -> None:
     (tmp_path / "client.py").write_text(CLIENT)
     began = tmp_path / "began-0"
@@ -184,7 +184,7 @@ def test_a_worker_with_another_version_is_named(cluster: Programs, tmp_path: Pat
             cluster.end(worker)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_lost_scheduler_is_reported_for_each_call(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -51,6 +51,7 @@ def test_imports_are_shared_until_the_environment_changes(tmp_path):
     assert run_program(tmp_path) == ["True None", "exited", "False red", "exited"]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_processes_start_although_tmpdir_is_too_long_for_a_socket(tmp_path):
     folder = tmp_path / ("t" * 120)
     folder.mkdir()

@@ -89,6 +89,7 @@ def test_data_directories_that_one_run_has_traced_are_given_to_the_next():
     assert (same, other) == ({"redis": ("/srv/redis",)}, {})
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["Tolerant-True"])
 @pytest.mark.embedded
 @pytest.mark.parametrize(("name", "is_reused"), [("FourKeys", False), ("Tolerant", True)])
 def test_an_own_workload_meets_old_data_only_if_it_opts_in(tmp_path, name, is_reused):

@@ -54,7 +54,7 @@ def carry_out(plan: Plan, count: int, store: Path) -> tuple[Campaign, list[RunRe
     return campaign, list(campaign.run_results)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_unreached_goals_of_a_campaign_are_printed(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -71,7 +71,7 @@ def test_unreached_goals_of_a_campaign_are_printed(
     assert {"goal": "snapshot installed", "runs": 0, "seed": None} in goals
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_failures_are_grouped_stored_and_reproduced_by_their_seed(tmp_path: Path) -> None:
     campaign, received = carry_out(STALE, 5, tmp_path)
     assert sorted(result.plan.seed for result in received if result.plan) == [1, 2, 3, 4, 5]
@@ -101,7 +101,7 @@ def test_valid_runs_store_only_a_summary(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.glob("*/*")] == [campaign.summary_path.name]  # type: ignore[union-attr]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_campaign_prints_one_json_object_per_run(tmp_path: Path) -> None:
     done = run_cli(
         "run", *QUIET_WORDS, "--test-count", "3", "--seed", "5", "--store", str(tmp_path), "--json"
@@ -113,7 +113,7 @@ def test_campaign_prints_one_json_object_per_run(tmp_path: Path) -> None:
     assert sorted(row["seed"] for row in rows) == [5, 6, 7]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_each_object_has_the_path_of_its_stored_run(tmp_path: Path) -> None:
     words = shlex.split("--bug stale-read --cluster sim --rate 60 --time-limit 4 --seed 1 --json")
     done = run_cli("run", *words, "--test-count", "6", "--store", str(tmp_path))
@@ -151,7 +151,7 @@ def test_runs_that_a_campaign_could_not_store_are_reported(
     assert len(reported) >= 1
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_failure_is_shown_with_a_command_that_reproduces_it(tmp_path: Path) -> None:
     words = shlex.split("--bug stale-read --cluster sim --rate 60 --time-limit 4")
     done = run_cli("run", *words, "--test-count", "2", "--seed", "1", "--store", str(tmp_path))
@@ -309,7 +309,7 @@ def begun(*words: str) -> Iterator[subprocess.Popen[str]]:
                 os.killpg(running.pid, signal.SIGKILL)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_ctrl_c_ends_a_campaign_and_keeps_its_results(tmp_path: Path) -> None:
     with begun("--store", str(tmp_path), "--json") as running:
         assert running.stdout is not None
@@ -323,7 +323,7 @@ def test_ctrl_c_ends_a_campaign_and_keeps_its_results(tmp_path: Path) -> None:
     assert err == ""
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_ctrl_c_while_workers_start_prints_no_traceback(tmp_path: Path) -> None:
     with begun("--store", str(tmp_path)) as running:
         deadline = time.monotonic() + 60

@@ -70,7 +70,7 @@ def test_the_load_ends_after_the_fault_that_showed_a_violation(scenarios):
     assert sum(text.startswith("the load ends early: ") for text in notes) == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["False-True"])
 @pytest.mark.parametrize(("has_bug", "ends_at_violation"), [(False, True), (True, False)])
 def test_otherwise_every_scenario_is_played(has_bug, ends_at_violation):
     run = play(CHAINED, has_bug=has_bug, ends_at_violation=ends_at_violation)

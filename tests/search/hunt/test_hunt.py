@@ -417,7 +417,7 @@ def shrunk_run(
     return StoredFailure(plan=plan, path=path, why_not="it is minimal")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_each_kind_of_failure_on_real_nodes_is_shrunk_once_after_the_runs(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.search.hunt.hunt.try_plan", failing_run)
     monkeypatch.setattr("splitbrain.search.hunt.experiments.shrink_stored", shrunk_run)

@@ -114,7 +114,7 @@ def test_known_failure_with_programs_of_its_own_needs_trust(carry_out, tmp_path)
     assert "uses /opt/other" in printed
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_unreached_goals_are_printed(carry_out):
     requested = ("--system", "raft", "--workload", "register", "--nemesis", "none", "--for", "1s")
     code, reported, _ = carry_out("hunt", *SMALL, *requested, "--goal", '{"event": "never-traced"}')

@@ -107,7 +107,7 @@ def test_it_has_the_traits_of_its_base_class_and_displaces_no_kind(file):
     assert select_simplest_kinds([*kinds.values()], CRASH) == [kinds["kill"]]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_it_gets_the_situations_of_what_a_run_recorded(file, tmp_path):
     cut = f"{file}:Cut"
     simulated = Plan(

@@ -125,7 +125,7 @@ def test_twelve_runs_have_every_kind_and_sixty_nearly_every_situation(tmp_path):
     assert 30 < sum(plan.scenarios[-1].when == "last" for plan in plans) < 55
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches", but=["redis", "nats"])
 @pytest.mark.parametrize("system", ["redis", "etcd", "nats", "patroni"])
 def test_every_fault_is_one_that_a_schedule_could_have(tmp_path, system):
     for plan in hunted(Planner(planned(system), tmp_path), 8):
@@ -302,7 +302,7 @@ def test_a_newcomer_is_told_what_to_add(tmp_path):
     assert all(name in advice for name in ("def primaries(", "data_dirs=", "def read_replica("))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_single_node_crashes_while_writes_accumulate(tmp_path):
     plans = hunted(
         without_chains(planned(), tmp_path), 48

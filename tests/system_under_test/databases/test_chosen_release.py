@@ -48,7 +48,7 @@ def test_valkey_is_fetched_where_it_is_not_packaged(
     assert Redis().default_release is None
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_apt_is_asked_for_packages() -> None:
     assert is_packaged("dpkg")
     assert not is_packaged("splitbrain-no-such-package")

@@ -330,6 +330,7 @@ def test_a_write_changes_the_replica(started):
     assert wait_until(lambda: "unchanged" if contents() == before else None, 30) is None
 
 
+@pytest.mark.slow("other cases in CI take all its branches", but=["etcd"])
 def test_replicas_show_each_long_value_but_keep_none(started):
     name, system, topology = started
     if name in (*WITHOUT_REPLICAS, "kafka"):  # Kafka's are the checksums of its batches

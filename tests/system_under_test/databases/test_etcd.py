@@ -35,6 +35,7 @@ def log_times(result: RunResult, node: str) -> list[datetime]:
     return [datetime.fromisoformat(text) for text in found]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_jump_is_in_the_log_of_every_etcd_and_it_stays_linearizable(tmp_path: Path) -> None:
     """A node that loses a peer logs that with its time."""
     jump = Fault(

@@ -177,6 +177,7 @@ def test_the_default_workload_of_a_system_with_a_required_option() -> None:
     assert make_plan(options).workload == "set"
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_a_program_in_a_temporary_directory_is_tested(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -105,6 +105,7 @@ create trigger wait after insert on log_entry for each row execute function wait
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 @pytest.mark.embedded
 def test_messages_become_visible_in_the_order_of_their_offsets() -> None:
     """The first message has its offset and is not committed while the second is sent."""

@@ -80,6 +80,7 @@ def test_wrong_nodes_are_found_and_correct_ones_are_valid(tmp_path, node, option
     assert accuser is None or checkers[accuser]["anomalies"]
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_node_that_refuses_requests_is_not_totally_available(tmp_path):
     done = maelstrom(tmp_path, "echo busy", "--availability total --json")
     verdict = json.loads(done.stdout)["checkers"]["availability"]

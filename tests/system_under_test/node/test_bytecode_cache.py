@@ -65,6 +65,7 @@ def test_a_node_compiles_until_its_cache_is_filled_once(node: Node) -> None:
     assert node.cache.stat().st_mtime_ns == written_ns
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_damaged_cache_is_ignored_and_filled_again(node: Node) -> None:
     node.fill()
     whole = node.cache.read_bytes()

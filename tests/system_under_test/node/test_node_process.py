@@ -247,7 +247,7 @@ def _judge_traces(cluster: Cluster) -> None:
     assert violations(traces) == set()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_requests_answers_and_errors_on_the_wire(calm: Cluster) -> None:
     leader = calm.leader()
     other = next(name for name in calm.ports if name != leader)
@@ -286,7 +286,7 @@ def test_requests_answers_and_errors_on_the_wire(calm: Cluster) -> None:
     }
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_many_requests_on_one_connection_are_answered_in_order_of_the_log(shared: Cluster) -> None:
     client = shared.connect(shared.leader())
     for i in range(500):
@@ -316,7 +316,7 @@ def test_invalid_data_closes_only_its_connection(shared: Cluster, data: bytes) -
     assert shared.ask(f="write", key=1, argument=1)["ok"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_paused_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     old = cluster.leader()
     process = cluster.processes.pop(old)
@@ -412,7 +412,7 @@ def test_a_trace_on_a_full_disk_is_a_one_line_error(tmp_path: Path) -> None:
     assert "the trace /dev/full cannot be written: No space left on device" in result.stderr
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_full_disk_stops_the_node_and_loses_no_acknowledged_write(tmp_path: Path) -> None:
     alone = Cluster(tmp_path)
     alone.ports = {"n1": alone.ports["n1"]}

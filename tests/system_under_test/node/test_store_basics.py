@@ -96,7 +96,7 @@ def test_a_replica_that_missed_a_delete_does_not_resurrect_the_value() -> None:
     cluster.run_until(lambda: not cluster.cells("x"), within=30.0)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_a_tombstone_of_a_key_that_a_replica_missed_altogether_makes_no_difference() -> None:
     cluster = calm(replication=Replication.SIMPLE, hinted_handoff=False, gc_grace_ns=60 * SECOND)
     cluster.crash("n3")

@@ -66,6 +66,7 @@ Own.client = Strict()
 """
 
 
+@pytest.mark.slow("other cases in CI take all its branches")
 def test_postgres_isolates_single_statements_and_may_cache_sequences(tmp_path: Path):
     source = SYSTEM.format(protocol="PostgresProtocol", arguments="", system="postgres", count=1)
     (tmp_path / "own.py").write_text(source + STRICT_POSTGRES)
