@@ -322,7 +322,7 @@ def test_a_second_ctrl_c_tears_down_at_once(begin: Begin, tmp_path: Path) -> Non
     assert await_death(children) == set()
 
 
-@pytest.mark.slow("other cases in CI take all its branches")
+@pytest.mark.thorough
 def test_a_controller_killed_with_9_leaves_no_host_and_a_run_that_can_be_judged(
     begin: Begin, tmp_path: Path
 ) -> None:
@@ -457,7 +457,7 @@ def networks() -> set[str]:
     return networks_of({int(path.name) for path in Path("/proc").glob("[0-9]*")})
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("CI kills one controller, which takes the same branches")
 @pytest.mark.timeout(900)
 @pytest.mark.alone("it compares the mounts, disks and namespaces of the whole machine")
 def test_ten_kills_at_random_moments_leave_nothing_and_a_store_that_can_be_judged(
