@@ -56,7 +56,7 @@ def test_a_simulated_test_imports_no_optional_part(loaders):
     assert not loaders.keys() & {*LIBRARIES, *(f"splitbrain.{name}" for name in OWN_MODULES)}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_pytest_rewrites_the_test_but_not_splitbrain(loaders):
     assert loaders["test_it"] == "AssertionRewritingHook"
     assert loaders["splitbrain.runs.execute"] == "SourceFileLoader"

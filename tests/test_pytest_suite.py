@@ -115,7 +115,7 @@ def test_a_session_without_runs_prints_and_loads_nothing(tmp_path):
     assert not (tmp_path / "kept").exists()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_series_and_a_hunt_bring_their_pages_and_runs(tmp_path):
     recording = Recording()
     runner = Runner("sim", tmp_path / "store", seed=1, recording=recording, test="t.py::test_it")

@@ -94,6 +94,7 @@ def run_pytest(folder, source, *options):
     return output, dict(re.findall(r"^[✓✗-] (\S+)(.*\n(?: .*\n)*)", table, re.MULTILINE))
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_totals_are_those_of_the_rows(tmp_path):
     output, rows = run_pytest(tmp_path, FIGURES)
 
@@ -109,6 +110,7 @@ def test_the_totals_are_those_of_the_rows(tmp_path):
     )
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_repeats_count_only_seeds_that_differed(tmp_path):
     output, rows = run_pytest(tmp_path, REPEATS, "--splitbrain-repeat=2")
 

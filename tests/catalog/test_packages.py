@@ -64,7 +64,7 @@ def test_names_and_packages_are_put_together() -> None:
     assert catalog.expanded(["all", "corruption"])[1] == set(catalog.PACKAGES["all"])
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_what_a_cluster_cannot_have_is_left_out_of_a_package_and_noted(tmp_path: Path) -> None:
     result = carry_out(PLAN, tmp_path)
     assert result.failure is None

@@ -62,7 +62,7 @@ def test_messages_are_advised_only_where_they_can_be_recorded(output):
     assert "--messages" not in text
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_finding_of_a_hunt_is_replayed_by_its_name(output):
     output("run", "--cluster", "sim", "--bug", "stale-read", "--seed", 5)
     run = Path("store/latest").resolve()

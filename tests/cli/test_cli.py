@@ -596,7 +596,7 @@ def test_the_worst_of_several_codes(codes: list[int], worst: int) -> None:
     assert exit_code.worst_code(codes) == worst
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["given2"])
 @pytest.mark.parametrize(
     "given",
     [

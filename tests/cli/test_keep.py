@@ -70,6 +70,7 @@ def test_held_hosts_are_entered_until_cleanup():
     assert "no hosts are held" in splitbrain("shell", "n1").stderr
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 @pytest.mark.timeout(600)
 def test_held_hosts_end_in_time_and_the_data_stays():

@@ -19,7 +19,7 @@ import pytest
 RUN = "run --cluster sim --nodes 1 --time-limit 1 --nemesis none --seed 1 --json"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_field_and_a_flag_are_enough(repository: Path, tmp_path: Path) -> None:
     argv = (sys.executable, __file__, repository / "CONTRIBUTING.md")
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)

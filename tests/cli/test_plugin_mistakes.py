@@ -111,7 +111,7 @@ def test_the_thread_of_a_driver_does_not_keep_the_command_alive() -> None:
     assert "VALID" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_sigterm_ends_a_call_that_hangs() -> None:
     program = started("run", "--system", "own.py:Hangs", "--plugin-timeout", "3600")
     assert wait_until(lambda: None if Path("hangs").exists() else "no hang", DEADLINE_S) is None

@@ -110,6 +110,7 @@ def hunt(foreign, tmp_path, monkeypatch, capsys):
     assert foreign.remains() == {}
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_each_run_has_new_keys_and_the_service_stays(hunt, foreign, monkeypatch):
     monkeypatch.setattr(
@@ -138,6 +139,7 @@ def test_a_hunt_stops_if_the_service_does_not_recover(hunt):
     assert run.name in state
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_run_says_why_it_has_kept_no_data_files_of_a_service(foreign, tmp_path):
     cluster = AttachedInventory(foreign.file("no-data", nodes={"n1": {}}))

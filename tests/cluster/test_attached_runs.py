@@ -106,6 +106,7 @@ def test_allowed_faults_are_injected_and_the_system_continues(run, running, fore
         assert len(done.stdout.split()) == 1
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_killed_system_is_restarted_when_the_controller_dies(running, foreign, wait_until):
     """The watchdog does this when the lease expires."""
     path = with_faults(foreign.file("lease", start='"/opt/kv-start"'), "kill")
@@ -150,6 +151,7 @@ def test_system_that_does_not_run_is_an_error(run, foreign, running):
         assert "start it there, or leave out --attach" in printed
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_pytest_session_can_attach(running, foreign):
     (running / "test_attached.py").write_text(IN_A_SUITE)
     command = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_attached.py")

@@ -241,7 +241,7 @@ def test_waits_for_a_wall_clock_time_keep_their_length(skew_file, tmp_path, offs
         assert 90_000_000 < int(waited) < 20 * SECOND, name
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_readers_see_consistent_data(skew_file):
     """A reader never combines the offset of one write with the count of another."""
     ended = threading.Event()
@@ -535,7 +535,7 @@ int main(void) {
 """
 
 
-@pytest.mark.thorough(after=2)
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["undefined"])
 @pytest.mark.parametrize(
     "flags",
     [

@@ -53,6 +53,7 @@ def heal(facet, layer="fault"):
     return facet.take_reach(layer)
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["read-only"])
 @pytest.mark.embedded
 @pytest.mark.parametrize(
     "fault",

@@ -74,6 +74,7 @@ def test_wrong_address_is_returned_for_every_lookup(five):
     assert state(five) == before
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_silent_name_server(five):
     proof = five.dns.fail("silent", {"n1": DnsFault(silent=True)})["n1"]
     assert "error" in proof

@@ -53,6 +53,7 @@ def test_reboot_keeps_files_and_address_but_not_memory(started):
     assert started.expired() == {}
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_old_network_namespace_does_not_answer_for_rebooted_host(started):
     """The kernel keeps the old network namespace while it waits for an acknowledgement."""
     script = (

@@ -112,6 +112,7 @@ def test_next_run_restores_hosts(dead, foreign, wait_until):
         cluster.down()
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_hosts_taken_by_another_run_are_left_alone(foreign, wait_until):
     """For example, its machine was suspended for longer than the lease."""
     path = foreign.file("taken", nodes={"n1": {}})

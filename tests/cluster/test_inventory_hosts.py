@@ -127,6 +127,7 @@ def test_keys_of_the_ssh_agent_are_used_on_request(bring_up, foreign, monkeypatc
             own.terminate()
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_hosts_and_users_with_rsa_keys(bring_up, foreign):
     key = foreign.folder / "id_rsa"
     subprocess.run(["ssh-keygen", "-q", "-t", "rsa", "-N", "", "-f", str(key)], check=True)
@@ -210,6 +211,7 @@ def test_restarting_daemon_is_ended_by_down(bring_up, foreign, wait_until):
     assert outside.run(["pgrep", "-x", "sleep"], check=False).stdout == b""
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_data_directory_can_be_chosen(bring_up, foreign):
     cluster = bring_up("directory", directory='"/srv/scratch"')
     cluster.host("n1").put(b"data", "/var/lib/splitbrain/raft/log")

@@ -126,6 +126,7 @@ def test_what_a_test_does_to_its_nodes_does_not_outlast_it(foreign, tmp_path):
     assert foreign.remains() == {}
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_second_cluster_on_the_same_hosts_is_refused(foreign, tmp_path):
     hosts = KeptHosts()
     runner = Runner(cluster=foreign.file("busy"), store=tmp_path, seed=1, hosts=hosts)

@@ -57,6 +57,7 @@ def test_command_uses_all_nodes_of_the_file(foreign, tmp_path, capsys):
     assert json.loads(plan.read_text())["node_count"] == 3
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_forbidden_fault_is_rejected_with_a_reason(foreign, tmp_path, capsys):
     path = foreign.file("no_reboot")
     how = ["--nemesis", "reboot", "--time-limit", "1", "--store", str(tmp_path)]
@@ -77,6 +78,7 @@ def test_unusable_hosts_are_a_one_line_error(foreign, tmp_path, capsys):
     )
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_files_are_copied_to_hosts_and_removed(foreign, tmp_path, capsys):
     home, mount = tmp_path / "builds" / "etcd", tmp_path / "notes"
     home.parent.mkdir()

@@ -75,7 +75,7 @@ def test_daemon_that_ends_before_it_is_recorded_is_restarted(starts, wait_until,
     wait_until(lambda: count(starts) >= 3, "the third life")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.forks
 def test_runs_on_one_machine_have_separate_daemons(tmp_path, monkeypatch):
     """Both have a daemon of the same name, and one pauses and kills its own."""

@@ -69,7 +69,10 @@ def test_a_plugin_has_its_own_files_and_defaults(capsys):
     assert catalog.cluster_kind("other.yaml") is catalog.cluster_kind("compose")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow(
+    "other cases in CI take nearly all its branches",
+    but=["run --cluster broken-254-cannot be imported"],
+)
 @pytest.mark.usefixtures("lab")
 @pytest.mark.parametrize(
     ("command", "code", "said"),

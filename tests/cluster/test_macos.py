@@ -140,7 +140,7 @@ def test_embedded_hosts_are_refused_with_advice(tmp_path, command):
     assert "--cluster sim" in printed
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_simulated_run_and_report(tmp_path):
     how = [*SIMULATED, "--nemesis", "none"]
     status, printed = macos(tmp_path, "run", *how, "--store", "store")

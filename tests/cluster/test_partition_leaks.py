@@ -75,6 +75,7 @@ def test_faults_cover_a_second_address(five, shell, connects):
     assert shell("nft list ruleset", *APART) == [b"", b""]
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_faults_cover_a_forwarded_port(five, shell, connects):
     shell(CONTAINER + nat("prerouting", "tcp dport 8000 dnat to 198.51.100.2:9000"), "n1")

@@ -15,6 +15,7 @@ from splitbrain.formats.checking.check import show_path
 PAGE = (Path(__file__).parents[2] / "docs/guides/invalid-run.md").read_text()
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 @pytest.mark.timeout(600)
 def test_the_walk_from_a_lost_write_to_its_file(tmp_path, monkeypatch):

@@ -53,7 +53,7 @@ def failed(store: Path) -> dict:
     return output("run", *words, "--store", store)[0]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_schema_is_one_and_refuses_wrong_output(failed: dict) -> None:
     Draft202012Validator.check_schema(SCHEMA)
     Draft202012Validator(SCHEMA).validate({**failed, "of_a_later_release": 1})
@@ -101,18 +101,19 @@ def test_fields_that_only_real_hosts_and_accidents_give(failed: dict) -> None:
     validate(json.loads(json.dumps(value)))
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_lists(failed: dict, store: Path) -> None:
     output("list", "runs", "--store", store, kind="listed_run")
     output("list", "workloads", kind="listed_name")
     output("list", "bugs", kind="listed_name")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_shrinking(failed: dict, store: Path) -> None:
     assert output("shrink", failed["path"], "--time-limit", 1, "--store", store)[0]["shrunk"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_hunt(store: Path) -> None:
     words = ("--cluster", "sim", "--option", 'bugs=["stale-read"]', "--workers", 1)
     assert output("hunt", *words, "--for", 2, "--fail-fast", "--store", store, kind="hunt")[0][

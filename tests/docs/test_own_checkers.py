@@ -38,6 +38,7 @@ def test_the_checker_judges_a_new_and_a_stored_run(page, capsys):
     require_sample(*read_samples("docs/extend/checker.md"), outputs[0])
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_tests_of_the_checker_pass(page):
     (command,) = re.findall(r"^pytest .*", page, re.MULTILINE)
     argv = [sys.executable, "-m", *command.split()]

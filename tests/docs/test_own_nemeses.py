@@ -171,6 +171,7 @@ def test_they_work_on_hosts_of_ones_own(project: Path, inventory: str, tmp_path:
     require_valid(carry_out(project, inventory, tmp_path / "store"), kinds(project))
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_the_nemesis_that_restarts_daemons_works(repository: Path, tmp_path: Path) -> None:
     page = (repository / "docs/extend/nemesis.md").read_text()

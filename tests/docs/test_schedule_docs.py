@@ -40,7 +40,7 @@ def test_the_example_shows_every_kind_of_start_and_is_accepted(example: Path) ->
     prepare(replace(PLAN, schedule=schedule))
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_python_example_injects_both_faults(text: str) -> None:
     (code,) = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     injected = []

@@ -26,7 +26,7 @@ def test_the_minimal_history_of_the_page(tmp_path, monkeypatch, capsys):
     assert Path("stale.minimal.linearizable.jsonl").is_file()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_diagram_of_the_page(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "110")

@@ -24,7 +24,7 @@ def gate(tmp_path: Path, *words: str) -> int:
     return entry([*fixed, "--only", BUG, "--pairs", PAIR, *words])
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_it_passes_and_does_not_repeat_runs(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -41,7 +41,7 @@ def test_it_passes_and_does_not_repeat_runs(
     assert "not done: correct, 1 runs: raft/register/kill" in output
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_it_fails_if_a_bug_is_found_under_another_name(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

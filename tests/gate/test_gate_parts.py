@@ -91,7 +91,7 @@ def test_hunts_for_bugs_are_only_reported() -> None:
     assert not drawn().succeeded(CLEAN)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_hunt_finds_a_bug_without_knowing_its_schedule() -> None:
     bug = catalog.bug("lost-vote")
     (hunt,) = task_lists.drawn([bug], 2, 60.0)

@@ -271,6 +271,7 @@ def test_the_tracer_goes_on_while_a_caller_is_silent(tmp_path):
         assert cluster.host("n1").run(call).stdout == b"it works\n"
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_healing_kills_a_tracer_that_does_not_answer(tmp_path):
     # No thread may reach a breakpoint while the tracer is stopped: it would die of the SIGTRAP.

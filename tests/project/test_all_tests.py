@@ -64,7 +64,7 @@ def run(repository, tmp_path, monkeypatch):
     return run
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_it_resumes_and_keeps_the_results_of_commits_apart(run, capsys):
     Path("broken").touch()
     assert run() == (1, [1, 2, 0, 1])

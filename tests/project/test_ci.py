@@ -125,7 +125,7 @@ def test_the_summary_has_the_slowest_cases_and_those_that_ever_failed(tmp_path, 
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_cases_of_workers_are_recorded_once(repository, tmp_path):
     project = Checkout(tmp_path)
     project.write("test_some.py", SHARING)

@@ -23,7 +23,7 @@ def test_each_extra_has_one_driver_and_databases_has_all():
     assert drivers == sorted(extras[extra][0] for extra in DRIVER_EXTRAS.values())
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["etcd"])
 @pytest.mark.parametrize("name", DATABASES)
 def test_a_database_loads_without_the_other_drivers(name):
     own = {"patroni": "postgres", "galera": "mysql"}.get(name, name)

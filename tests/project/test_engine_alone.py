@@ -67,6 +67,7 @@ def list_unimportable(used_plugins: tuple[str, ...]) -> list[str]:
     return [f"splitbrain.{name}" for name in modules if name not in packages]
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["valid"])
 @pytest.mark.parametrize(
     ("plan", "used_plugins", "verdict"),
     [

@@ -241,7 +241,7 @@ def test_nodes_move_to_other_builds_and_options_and_back(homes, tmp_path):
         cluster.wait_for_operations(20)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_the_next_node_waits_until_the_last_has_rejoined(homes, tmp_path, monkeypatch):
     # The cluster is whole at first. Each restarted node is silent, then joining, and then back.

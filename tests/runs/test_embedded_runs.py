@@ -406,7 +406,7 @@ def test_two_runs_at_once_do_not_disturb_each_other(tmp_path: Path) -> None:
         assert json.loads(output)["verdict"] == "valid"
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_full_disk_under_the_store_is_one_line_and_255(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()

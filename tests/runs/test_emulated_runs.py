@@ -124,7 +124,7 @@ def test_each_anomaly_has_the_command_for_the_moment_before_it(
     assert 0 <= (read.start_ns - result.evidence.origin_ns) / 1e9 - float(at) < 0.001
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_run_that_differs_is_reported(machine: Machine, report: Callable[..., str]) -> None:
     machine.is_exact = False
     assert "the repeated run differs: only 1 of 3 have this hash" in report("run", *BUG)
@@ -240,7 +240,7 @@ print(*{name.partition(".")[0] for name in sys.modules})
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_run_is_prepared_without_packages_that_the_machine_lacks(tmp_path: Path) -> None:
     command = [
         sys.executable,

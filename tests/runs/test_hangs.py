@@ -180,6 +180,7 @@ def with_broken_agent(script, store, monkeypatch):
     return result, {event.fault for _, event in result.evidence.faults if event.state == "healed"}
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_run_names_an_agent_that_never_answers_and_heals_the_others(tmp_path, monkeypatch):
     result, healed = with_broken_agent(BLOCKS_STARTS, tmp_path, monkeypatch)

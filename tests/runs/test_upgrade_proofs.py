@@ -148,7 +148,7 @@ def test_a_test_finalizes_its_upgrade_and_then_has_no_rollback(homes, tmp_path):
     assert (row["outcome"], row["seen"]) == ("changed", f"{homes[2]}/bin/released")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_old_data_is_left_alone_and_read_after_each_step(homes, tmp_path):
     # This build cannot find the old keys, but keeps them, so that a rollback hides the loss.

@@ -177,7 +177,7 @@ def test_run_without_a_result_file_is_refused(short, tmp_path, capsys):
     assert f"splitbrain check {short}" in printed
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_run_that_does_not_fail_again_is_reported(tmp_path, capsys):
     _, result = failing("stale-read", tmp_path)
     plan = json.loads((result.path / "plan.json").read_text())

@@ -99,6 +99,7 @@ def test_each_shape_strikes_between_nodes(start_shop):
             assert (hit.message.client, hit.message.server) == ("n2", "n1")
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_recording_sees_an_open_connection_and_leaves_the_routes_as_they_were(splitbrain):
     show_routing = "ip rule; ip -o link | wc -l; cat /proc/sys/net/ipv4/conf/*/forwarding"

@@ -120,6 +120,7 @@ def test_start_notices_an_exit_just_after_the_port_has_opened(splitbrain):
         cluster.start("n1")
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_settings_starts_and_their_replay(splitbrain):
     limit = 77
     arguments = {"stopped": "all", "configure": adding("--maxclients", str(limit))}

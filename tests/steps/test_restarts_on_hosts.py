@@ -136,6 +136,7 @@ def test_a_node_with_damaged_files_may_refuse_to_start(splitbrain):
             cluster.run("n1", "rm /var/lib/sealed/seal")
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_client_that_stays_is_not_served_by_the_primary(splitbrain):
     with splitbrain.start(system="redis", nodes=3, load=False) as cluster:
         replica = cluster.others(cluster.leader())[0]

@@ -22,6 +22,7 @@ def wait_for_file(folder, pattern):
         time.sleep(0.05)
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_commands_logs_and_clients_in_other_processes(splitbrain):
     with splitbrain.start(system="raft", nodes=3, rate=50, client_processes=2) as cluster:

@@ -371,7 +371,7 @@ def test_an_unreproducible_seed_is_reported_and_the_campaign_continues(tmp_path:
     assert len(campaign.paths) == 3
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["exit-SystemExit: 3"])
 @pytest.mark.parametrize(
     ("flaw", "reported"),
     [

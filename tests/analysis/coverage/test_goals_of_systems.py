@@ -40,7 +40,7 @@ def test_without_faults_nobody_replaces_the_leader():
     assert ("trace lead", "no fault") in set(run)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_leader_that_is_cut_off_is_replaced_and_gets_a_snapshot():
     options = {"snapshot_entries": 20}
     run = coverage_of(replace(QUIET, schedule=LEADER_CUT_OFF, options=options))

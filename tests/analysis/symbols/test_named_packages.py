@@ -33,6 +33,7 @@ int main(void) { for (write(1, "ready\\n", 6);; usleep(1000)) eval(); }
 """
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_run_measures_the_packages_that_its_system_names(tmp_path):
     (tmp_path / "deps/lua").mkdir(parents=True)

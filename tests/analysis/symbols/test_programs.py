@@ -121,7 +121,7 @@ def test_of_two_copies_of_an_inline_function_only_the_linked_one_has_places(tmp_
     assert [Path(function.file).name for function in functions] == ["kept.cc"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @NEEDS_CXX
 def test_a_closure_in_a_function_of_the_library_is_named_after_its_author(tmp_path):
     lines = ["#include <thread>", "volatile int sink;", "int main() {", "std::thread([] {"]

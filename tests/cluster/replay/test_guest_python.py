@@ -82,7 +82,7 @@ def test_a_library_of_a_package_may_lead_to_a_file_of_none(monkeypatch: pytest.M
     assert {link, link.resolve()} <= {*guest_files._files_of_packages(["zlib1g"])}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_every_file_that_this_python_maps_is_copied():
     script = """
 import bz2, ctypes, hashlib, lzma, sqlite3, ssl, zlib, msgspec, numpy

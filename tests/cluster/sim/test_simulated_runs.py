@@ -55,7 +55,7 @@ def took_hold(result: RunResult) -> set[str]:
     return {event.kind for _, event in result.evidence.faults or () if event.state == "active"}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_runs_depend_only_on_the_seed() -> None:
     first, again = simulate(PLAN), simulate(PLAN)
     assert first.trace_hash == again.trace_hash
@@ -126,7 +126,7 @@ def test_directed_schedule_finds_its_planted_bug(name: str, seed: int) -> None:
     assert bug.anomaly in found, why(result)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_stored_run_equals_the_run_in_memory(tmp_path: Path) -> None:
     plan = replace(STALE, seed=3)
     stored = execute(plan, store=tmp_path, monitor=NullMonitor())
@@ -138,7 +138,7 @@ def test_stored_run_equals_the_run_in_memory(tmp_path: Path) -> None:
     assert kept["trace_hash"] == stored.trace_hash
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_stored_schedule_replays_with_pinned_targets(tmp_path: Path) -> None:
     from splitbrain.engine.store.run_directory import read_resolved
 

@@ -90,6 +90,7 @@ def faults_that_took_hold(store: Path) -> set[str]:
     return kinds
 
 
+@pytest.mark.slow("CI has a suite on our machines, and attached hunts on embedded hosts")
 def test_a_hunt_finds_the_bug_of_the_provisioned_service(project):
     bug = ("--attach", "--system", "kv.py", "--option", "port=7000", "--nemesis", "isolate.py")
     # Emulated machines serve about five operations a second. Asking for more delays each fault.
@@ -101,7 +102,7 @@ def test_a_hunt_finds_the_bug_of_the_provisioned_service(project):
     assert faults_that_took_hold(project.folder / "store") == {"isolate"}
 
 
-@pytest.mark.slow("CI has a hunt on this example's machines, and a suite on ours")
+@pytest.mark.slow("CI has a suite on our machines, and attached hunts on embedded hosts")
 def test_the_suite_passes_twice_on_the_same_machines(project):
     vagrantfile = (project.folder / "Vagrantfile").read_bytes()
     assert "3 passed" in project.run("pytest").stdout

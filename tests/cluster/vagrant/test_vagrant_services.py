@@ -86,7 +86,7 @@ def host(with_supervisor, three, patiently):
     host.run(("kill", *map(bytes.decode, pid_at(host, "800."))), check=False)
 
 
-@pytest.mark.slow("CI has a hunt on the provisioned service of the example")
+@pytest.mark.slow("CI has a suite on our machines, and attached hunts on embedded hosts")
 def test_killed_services_come_back_and_nothing_else_is_touched(three, host):
     addresses = {"n1": three.topology.addresses["n1"]}
     daemons = AttachedDaemons(three.host, addresses, {"n1": None}, asks_managers=True)

@@ -150,7 +150,7 @@ def test_clients_of_a_process_share_a_processor_and_their_programs_do_not(
     assert {tuple(own) for _, own, _ in found} == {(number,) for number in allowed[-2:]}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_programs_of_a_client_that_hangs_end_with_all_that_they_began(
     tmp_path: Path, fragile: str
 ) -> None:

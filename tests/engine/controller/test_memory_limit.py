@@ -51,7 +51,7 @@ def count_most_away(result):
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["even"])
 @pytest.mark.parametrize("drawing", ["even", "mixed"])
 def test_overlapping_kinds_of_random_faults_stay_within_the_limit(drawing):
     plan = replace(PLAN, drawing=drawing)

@@ -114,7 +114,7 @@ def test_the_load_ends_early_if_the_system_stays_down():
     assert run.verdicts["recovery"].valid
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_load_goes_on_until_a_node_has_rejoined_or_the_wait_is_over():
     def took_s(*steps):
         scenario = hitting("cut", "partition", "leader", Sleep(2.0), *steps)

@@ -25,7 +25,7 @@ def test_a_shell_reads_the_path_back(name):
     assert not read.startswith("-")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_ci_files_repeat_stored_runs_and_others(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     words = "run --cluster sim --bug stale-read --seed 1 --test-count 5 --workers 1"

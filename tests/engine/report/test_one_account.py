@@ -76,7 +76,7 @@ def test_every_report_has_the_fault_and_the_leader_as_the_journal_has_them(
     assert [term["node"] for term in value["leaders"]] == [victim, "n5"]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["0-60"])
 @pytest.mark.parametrize("words", [0, 60, 240])
 @pytest.mark.parametrize("operations", [0, 12])
 def test_one_screen_has_the_anomaly_what_happened_and_the_commands(

@@ -150,7 +150,7 @@ def test_it(splitbrain):
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_a_failing_case_prints_35_lines_at_most_and_the_explanation_first(tmp_path):
     (tmp_path / "test_it.py").write_text(FAILING_CASE)
     command = [sys.executable, "-m", "pytest", "-q", "--color=no", "--basetemp=temporary"]

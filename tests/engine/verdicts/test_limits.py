@@ -101,6 +101,7 @@ def _list(path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["texts"])
 @pytest.mark.parametrize(
     ("make", "reason"),
     [

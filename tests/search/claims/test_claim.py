@@ -62,6 +62,7 @@ def test_claim_links_to_the_guarantees_of_a_database(stale, tmp_path):
     assert "Its documentation: <https://etcd.io/" in (tmp_path / "README.md").read_text()
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_logs_keep_the_undated_lines_that_may_belong_to_the_failure(stale):
     run, failure = stale
     anomaly = failure.find_smallest_anomaly(run.verdicts)

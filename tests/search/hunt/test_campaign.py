@@ -234,7 +234,7 @@ def test_reasons_that_differ_only_in_numbers_are_grouped() -> None:
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_stop_on_violation_in_a_campaign(tmp_path: Path) -> None:
     words = shlex.split("--bug stale-read --cluster sim --test-count 2 --seed 1")
     done = run_cli("run", *words, "--stop-on-violation", "--store", str(tmp_path))
@@ -278,7 +278,7 @@ def test_an_unusable_store_is_reported_before_the_first_seed(tmp_path: Path, sto
     assert often.stdout == ""
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_the_totals_are_shown_if_the_summary_cannot_be_stored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -152,6 +152,7 @@ class DecidedDuringFault(Hunt):
         return super().handle(result, runner)
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_cancelled_run_does_not_wait_for_its_system_to_recover(tmp_path):
     outage = Scenario("outage", (Inject("down", "kill", "all"), Sleep(1000.0)))

@@ -17,6 +17,7 @@ from splitbrain.search.sweep.image_plans import plan_screening, plan_trial, read
 pytestmark = pytest.mark.embedded
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_only_a_power_cut_loses_what_was_not_synced(splitbrain, tmp_path):
     def run(plan):
         return execute(plan, store=tmp_path, monitor=Mock(Monitor))

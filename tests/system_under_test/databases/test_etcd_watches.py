@@ -38,6 +38,7 @@ def test_watches_show_nothing_but_the_known_defects_of_this_release(tmp_path):
     assert result.verdicts["stats"].valid
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_leases_last_and_end(tmp_path):
     result = run("leases", tmp_path)
     assert result.valid

@@ -125,6 +125,7 @@ def test_a_member_leaves_and_returns(system, tmp_path):
     assert result.valid
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.embedded
 def test_a_member_catches_up_with_an_empty_disk(tmp_path):
     require_packages(catalog.system("zookeeper", {}, seed=1))

@@ -77,7 +77,7 @@ def test_the_mirror_of_condarc_is_used(mirror: str, tmp_path: Path):
     assert MYDB.versions() == ["1.0"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_go_builds_for_the_hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     folder, module = tmp_path / "proxy/example.test/mydb/@v", "module example.test/mydb\n"
     folder.mkdir(parents=True)
@@ -109,7 +109,7 @@ def test_maven_checks_files_and_renews_its_list(tmp_path: Path, monkeypatch: pyt
     assert maven.MavenProject("my", "db", "kafka.xml").versions() == ["1", "2"]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @pytest.mark.linux
 @pytest.mark.skipif(shutil.which("mvn") is None, reason="Maven is not installed")
 def test_maven_says_why_it_cannot_reach_its_repository(tmp_path, monkeypatch):

@@ -111,6 +111,7 @@ def test_messages_are_delayed_counted_and_stored(tmp_path):
     assert max(it["arrived_ns"] - it["sent_ns"] for it in messages) > 90e6
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 def test_logs_are_shown_and_never_count_as_crashes(tmp_path):
     done = maelstrom(tmp_path, "echo", "--log-stderr --rate 10")
     assert done.returncode == 0, done.stdout + done.stderr

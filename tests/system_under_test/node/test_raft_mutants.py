@@ -75,7 +75,7 @@ MUTANTS: list[tuple[type[Any], str, Callable[..., Any]]] = [
 ]
 
 
-@pytest.mark.thorough(after=1)
+@pytest.mark.slow("other cases in CI take nearly all its branches", but=["vote_twice"])
 @pytest.mark.parametrize(
     ("owner", "method", "mutant"), MUTANTS, ids=[m[2].__name__ for m in MUTANTS]
 )

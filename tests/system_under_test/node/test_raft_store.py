@@ -43,6 +43,7 @@ def test_an_unwritten_key_is_null() -> None:
     assert do(Store(), "cas", [None, 1])
 
 
+@pytest.mark.slow("other cases in CI take nearly all its branches")
 @given(JSON, JSON)
 def test_a_read_returns_the_written_value(key: Any, value: Any) -> None:
     store = Store()
