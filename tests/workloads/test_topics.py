@@ -53,7 +53,7 @@ def test_parameters_that_leave_no_publisher_are_refused() -> None:
         Topics().setup(load(kinds=["most"]))
 
 
-@pytest.mark.slow("other cases in CI take all its branches")
+@pytest.mark.thorough
 def test_a_simulated_run_loses_nothing_under_faults() -> None:
     plan = Plan(
         system="pubsub",

@@ -203,7 +203,7 @@ def test_what_is_not_promised_counts_if_the_user_names_it(tmp_path: Path, asked:
     assert with_stale_reads(tmp_path, "Modest", **asked).status is Status.INVALID
 
 
-@pytest.mark.slow("other cases in CI take all its branches")
+@pytest.mark.thorough
 def test_stale_reads_leave_writes_linearizable(tmp_path: Path) -> None:
     result = with_stale_reads(tmp_path, "Ordered", parameters={})
     assert result.valid
