@@ -134,10 +134,12 @@ class SeenSessions:
         index = int(self._find_last_reader(np.array([read]), self._accesses.session[[known_by]])[0])
 
         # Go back through the reads from that session, to one whose write came after `known_by`.
-        while position[source[self._readers[index]]] <= position[known_by]:
+        while True:
+            reader = int(self._readers[index])
+            write = int(source[reader])
+            if position[write] > position[known_by]:
+                return Link(write=write, reader=reader)
             index -= 1
-        reader = int(self._readers[index])
-        return Link(write=int(source[reader]), reader=reader)
 
 
 def find_last_in_range(numbers: Integers, start: Integers, count: Integers) -> Integers:

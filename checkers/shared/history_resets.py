@@ -76,7 +76,8 @@ def _split(evidence: Evidence, resets_ns: Sequence[int]) -> Iterator[Evidence]:
             part = replace(part, observations=tuple(seen))
         yield part if end_ns == OPEN else replace(part, phases=load_phases)
         # A write with an unknown outcome may take effect after the store was emptied.
-        late_rows = np.concatenate([late_rows, rows[may_come_late[rows]]])
+        newly_late = rows[may_come_late[rows]]
+        late_rows = np.concatenate([late_rows, newly_late])
 
 
 def _has_reads_and_writes(evidence: Evidence) -> bool:

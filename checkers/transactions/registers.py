@@ -379,9 +379,8 @@ class Registers:
         # Sort the writes by key and completion, packed into one number. For each read, take the
         # last write before its invocation, unless that belongs to an earlier key.
         moments_per_key = int(history.invoke_index.max()) + 2
-        moment = key * moments_per_key + np.minimum(
-            history.complete_index[txn], moments_per_key - 1
-        )
+        completion = np.minimum(history.complete_index[txn], moments_per_key - 1)
+        moment = key * moments_per_key + completion
         order = np.argsort(moment)
         moment = moment[order]
         txn = txn[order]

@@ -376,12 +376,14 @@ class _Updates:
         version = self._version_by_read[self._is_update]
         by_version = np.argsort(version, kind="stable")
         for at in np.flatnonzero(np.diff(version[by_version]) == 0)[:MAX_ANOMALIES].tolist():
+            pair = by_version[at : at + 2]
+            read, other_read = update[pair].tolist()
             yield self._registers.build_anomaly(
                 "lost-update",
                 "{0} and {1} both read {value} in key {key} and then wrote it: one of them did not "
                 "see the other",
-                int(update[by_version[at]]),
-                self._registers.accesses.reads.txn[update[by_version[at + 1]]],
+                read,
+                self._registers.accesses.reads.txn[other_read],
             )
 
     def build_graph(self, *, has_time: bool) -> Edges:

@@ -81,7 +81,8 @@ class NodeTime:
         # own period, or else nearest to it.
         begin, end, offset = self._periods[node]
         candidates_ns = shown_ns - offset
-        distances_ns = np.maximum(np.maximum(begin - candidates_ns, candidates_ns - end), 0)
+        early_ns, late_ns = begin - candidates_ns, candidates_ns - end
+        distances_ns = np.maximum(early_ns, late_ns).clip(min=0)
 
         # A result before `since_ns` is chosen only if there is no other.
         if since_ns is not None:

@@ -141,7 +141,9 @@ def _find_informative_sightings(value: Integers, entry: Integers, entry_count: i
 
     informative = [first_sighting[first_sighting >= 0]]
     for part in parts:
-        first_value = value[first_sighting[entry[part]]]
+        entries = entry[part]
+        first_sightings = first_sighting[entries]
+        first_value = value[first_sightings]
         informative.append(part.start + np.flatnonzero(value[part] != first_value))
     return np.sort(np.concatenate(informative))
 

@@ -293,7 +293,9 @@ def _classify_missing(
     left_behind = never_taken[is_emptied]
     for queue_elements in split_by_label(left_behind, key[left_behind]):
         count = int(missing_count[queue_elements].sum())
-        excusable = int(crashes[key[queue_elements[0]]])
+        first_element = queue_elements[0]
+        queue = key[first_element]
+        excusable = int(crashes[queue])
         if count > excusable:
             lost.append(Lost(queue_elements, count, excusable))
         else:

@@ -311,7 +311,9 @@ class Comparer:
 
         # A load that uses one key at a time may have stayed on a dead one for the whole sample.
         meanwhile = rows[(rows >= outage.rows[0]) & (rows <= outage.rows[-1])]
-        is_mixed = np.isin(keys[meanwhile[~has_failed[meanwhile]]], keys[outage.rows]).any()
+        not_failed = meanwhile[~has_failed[meanwhile]]
+        other_keys, failed_keys = keys[not_failed], keys[outage.rows]
+        is_mixed = np.isin(other_keys, failed_keys).any()
         since_healing = rows[service.started_ns[rows] >= outage.period.from_ns]
         return have_most_failed(meanwhile) and bool(is_mixed or have_most_failed(since_healing))
 

@@ -31,7 +31,8 @@ def outage_picture(account: Account, anomaly: Anomaly, glyphs: Glyphs) -> Pictur
         what = f"{proof[0].f} operations"
     if scope.is_of_one_key and proof[0].key is not None:
         keys = history.key.codes().items
-        is_counted &= keys == keys[history.invoke_index == proof[0].invoke_index]
+        key = keys[history.invoke_index == proof[0].invoke_index]
+        is_counted &= keys == key
         what += " on that key"
     codes = {str(from_canonical(name)): code for code, name in enumerate(history.node.dictionary)}
     rows = []
