@@ -20,6 +20,7 @@ from splitbrain.cluster.embedded import preflight, user_namespace
 from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.packages import missing_here
 from splitbrain.cluster.programs import has_program
+from splitbrain.pytest_plugin.guards import HOOKS
 
 pytest_plugins = ["headless_browser", "installed_wheel", "same_verdicts", "single_thread", "tiers"]
 
@@ -103,6 +104,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     needed = [name for mark in item.iter_markers("packages") for name in mark.args]
     if missing := missing_here(needed):
         pytest.skip(f"apt-get install {' '.join(missing)}")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _enable_guards(pytestconfig: pytest.Config) -> None:
+    """Let a guard warn from the first test on, as it does once any test has used our fixtures.
+
+    Otherwise a test that makes its own `Runner` would fail at a guard only if it came first.
+    """
+    if HOOKS in pytestconfig.stash:  # `make mutate` runs some tests without the plug-in
+        pytestconfig.stash[HOOKS].enable()
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
