@@ -159,8 +159,8 @@ def test_a_failure_ends_it_and_is_not_retried(checkout, shell, part):
 
 @pytest.mark.thorough
 def test_a_failure_ends_its_lane(checkout):
-    output = checkout.run("sh .ci/run new-python box", status=1, FAILS="ci-new-python")
-    assert "ci: not run: box" in output
+    output = checkout.run("sh .ci/run replay suites", status=1, FAILS="ci-replay")
+    assert "ci: not run: suites" in output
 
 
 @pytest.mark.thorough
