@@ -121,6 +121,39 @@ def test_a_replay_passes_through_each_state_of_the_real_folder(
 
 
 @pytest.mark.embedded
+@pytest.mark.parametrize(
+    ("idle", "busy"),
+    [
+        ("os.close(os.open('a', os.O_CREAT))", "os.unlink('a')"),
+        ("os.unlink('a')", "os.close(os.open('a', os.O_CREAT))"),
+        ("os.link('a', 'b'); os.unlink('b')", "os.close(os.open('a', os.O_CREAT)); os.unlink('a')"),
+    ],
+    ids=["open", "unlink", "link"],
+)
+def test_a_call_that_would_change_nothing_cannot_overtake_another(
+    cluster: Embedded, idle: str, busy: str
+) -> None:
+    program = f"""
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+def repeat(line, niceness):
+    os.nice(niceness)  # of this thread, which is then slow to go on once the tracer lets it
+    for _ in range(400):
+        try:
+            exec(line)
+        except OSError:
+            pass
+threads = [threading.Thread(target=repeat, args=it) for it in [({idle!r}, 5), ({busy!r}, 0)] * 3]
+for thread in threads:
+    thread.start()
+for thread in threads:
+    thread.join()
+"""
+    recorded = record(cluster, program)
+    assert recorded.first_gap is None
+    assert len(recorded.operations) > 1
+
+
+@pytest.mark.embedded
 def test_a_first_start_and_a_restart_are_recorded_on_the_controllers_clock(
     cluster: Embedded,
 ) -> None:

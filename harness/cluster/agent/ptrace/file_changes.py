@@ -3,7 +3,9 @@
 A call is looked at twice. Before it happens, `Changes.expect` finds the files that its arguments
 name. If the call then succeeds, `Change.finish` notes what it has done. Written data is read back
 from the file, which serves all ways of writing alike. That is exact because the recorder lets only
-one change happen at a time.
+one change happen at a time. A call that would change nothing, such as the removal of a missing
+file, takes its turn too. Otherwise another thread could create the file first, and the record would
+lack its removal.
 """
 
 from __future__ import annotations
@@ -55,6 +57,10 @@ class Change(NamedTuple):
     """Whether other changes must wait for it. Not so for calls that change no data or may block."""
     reader: int | None = None
     """A descriptor that `finish` needs, and that the recorder closes."""
+
+
+_NO_CHANGE = Change(lambda _: None)
+"""Of a call that changes nothing, as long as no other call comes before it."""
 
 
 class _Call(NamedTuple):
@@ -113,7 +119,14 @@ class Changes:
         name, _, form = self._calls.calls[stop.number]
         call = _Call(name, form, Path(f"/proc/{stop.thread}"), [*stop.arguments])
         if (method := self._methods[stop.number]) is not None:
-            return method(call)
+            try:
+                return method(call)
+            except PermissionError:
+                raise
+            except OSError:  # its path leads to no file so far
+                if "path" in form and self._files.covers(call.find_name()):
+                    return _NO_CHANGE
+                raise
 
         # The kernel performs asynchronous requests at times and in an order that nobody sees.
         is_ring = name == "io_uring_enter"
@@ -203,8 +216,10 @@ class Changes:
 
     def _expect_resize(self, call: _Call) -> Change | None:
         file, link = self._find_named(call)
-        if file is None or file.kind != "file":
+        if file is None:
             return None
+        if file.kind != "file":
+            return _NO_CHANGE
         if call.name != "fallocate":
             return Change(lambda _: self._files.resize("truncate", file, call.arguments[1]))
         _, mode, offset, length = call.arguments[:4]
@@ -231,9 +246,10 @@ class Changes:
         if not os.path.lexists(path):
             return Change(lambda _: self._make(path, os.lstat(path)))
         file = self._find(path)
-        if file is None or not flags & os.O_TRUNC:
+        if file is None:  # such as a pipe, whose opening may block
             return None
-        return Change(lambda _: self._files.resize("truncate", file, 0))
+        emptying = Change(lambda _: self._files.resize("truncate", file, 0))
+        return emptying if flags & os.O_TRUNC else _NO_CHANGE
 
     def _make(self, path: str, about: os.stat_result) -> None:
         self._files.make(path, about)
@@ -263,7 +279,9 @@ class Changes:
 
     def _expect_delete(self, call: _Call) -> Change | None:
         path = call.find_name()
-        return Change(lambda _: self._files.delete(path)) if self._is_known(path) else None
+        if self._is_known(path):
+            return Change(lambda _: self._files.delete(path))
+        return _NO_CHANGE if self._files.covers(path) else None
 
     def _expect_rename(self, call: _Call) -> Change | None:
         path = call.find_name()
