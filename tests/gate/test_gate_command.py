@@ -9,6 +9,7 @@ from splitbrain import catalog
 from splitbrain.core.bug import PlantedBug
 from splitbrain.gate import command, task_lists
 from splitbrain.gate.command import entry
+from splitbrain.gate.outcome import LONGEST_S
 
 BUG = "lost-vote"
 PAIR = "raft/register/kill"
@@ -98,7 +99,8 @@ def test_it_fails_if_a_correct_system_is_invalid(
 def test_it_fails_if_a_correct_system_is_unknown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    idle = replace(task_lists.LOAD, rate_hz=0.05)  # too few operations succeed, at any length
+    # Too few operations succeed, also when the run is repeated once with twice the time.
+    idle = replace(task_lists.LOAD, node_count=3, rate_hz=0.05, time_limit_s=LONGEST_S / 4 + 1)
     monkeypatch.setattr(task_lists, "LOAD", idle)
     assert gate(tmp_path, "--bugs", "0", "--seeds", "1") == 1
     assert "is not clean with the seed 0: unknown: " in capsys.readouterr().out

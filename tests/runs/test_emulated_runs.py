@@ -36,7 +36,7 @@ from splitbrain.runs.emulator.emulated import as_stored, make_set_up_plan
 from splitbrain.runs.preparation.prepare import prepare
 from splitbrain.search.hunt.failing_trial import shrink_stored
 
-BUG = ["--bug", "stale-read", "--seed", "0", "--cluster", "replay"]
+BUG = ["--bug", "stale-read", "--seed", "0", "--rate", "30", "--cluster", "replay"]
 
 
 class Machine:

@@ -174,6 +174,7 @@ def test_a_replay_says_when_it_may_get_other_faults(
         workload="register",
         cluster="sim",
         time_limit_s=1,
+        rate_hz=30,
         nemeses=("kill",),
         scenarios=(Scenario("crash", steps),),
     )

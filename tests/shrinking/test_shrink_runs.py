@@ -29,9 +29,9 @@ MORE_OPERATIONS = {"no-failover": 12}
 """With fewer successes and failures, the chance of such an outage is above `UNUSUAL_CHANCE`."""
 
 
-def failing(name, store, seed=0):
+def failing(name, store, seed=0, **changes):
     bug = catalog.bug(name)
-    plan = catalog.plan_of_bug(bug, seed=seed, cluster="sim")
+    plan = replace(catalog.plan_of_bug(bug, seed=seed, cluster="sim"), **changes)
     result = execute(plan, store=store, monitor=NullMonitor())
     assert bug.anomaly in [item.name for item in result.verdicts[bug.checker].anomalies]
     return bug, result
@@ -66,13 +66,20 @@ def test_a_bug_shrinks_and_its_case_repeats_exactly(tmp_path, capsys):
     assert bug.anomaly in [item["name"] for item in repeated["checkers"][bug.checker]["anomalies"]]
 
 
+@pytest.fixture(scope="module")
+def correct(tmp_path_factory):
+    """The stored plan of a valid run with partitions and kills, and its result."""
+    store = tmp_path_factory.mktemp("correct")
+    words = "run --cluster sim --nemesis partition,kill --nodes 3 --rate 20 --seed 1"
+    assert run_command([*words.split(), "--store", str(store)]) == 0
+    plan = load_run(store / "latest").plan
+    return plan, simulate(plan)
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("kept", [(), ("partition",)])
-def test_a_correct_system_is_valid_without_the_kinds_that_were_removed(tmp_path, kept):
-    words = "run --cluster sim --nemesis partition,kill --nodes 3 --rate 20 --seed 1"
-    assert run_command([*words.split(), "--store", str(tmp_path)]) == 0
-    plan = load_run(tmp_path / "latest").plan
-    result = simulate(plan)
+def test_a_correct_system_is_valid_without_the_kinds_that_were_removed(correct, kept):
+    plan, result = correct
     faults = at_recorded_times(result.schedule, result.evidence)
     left = with_fixed_targets([it for it in faults if it.kind in kept], result.evidence)
     assert simulate(with_faults(plan, left)).status == "valid"
@@ -103,14 +110,14 @@ def leaping(seconds):
 @pytest.mark.slow("other cases in CI take all its branches", but=["100-True"])
 @pytest.mark.parametrize(("seconds", "is_minimal"), [(100, True), (1000, False)])
 def test_time_limit_on_a_busy_machine(seconds, is_minimal, tmp_path):
-    _, result = failing("stale-read", tmp_path)
+    _, result = failing("stale-read", tmp_path, rate_hz=30.0)
     found = shrink(result.path, store=tmp_path, monitor=NullMonitor(), now=leaping(seconds))
     assert found.is_minimal is is_minimal
 
 
 @pytest.mark.thorough
 def test_ctrl_c_keeps_the_smallest_run_so_far(tmp_path):
-    bug, result = failing("stale-read", tmp_path)
+    bug, result = failing("stale-read", tmp_path, rate_hz=30.0)
     found = shrink(result.path, store=tmp_path, monitor=NullMonitor(), now=pressing(12))
     assert found.interrupted
     assert read_needs(found.result.path).origin is None  # so `new test` does not settle for it
@@ -127,7 +134,7 @@ def test_ctrl_c_keeps_the_smallest_run_so_far(tmp_path):
 
 @pytest.mark.thorough
 def test_ctrl_c_before_the_first_result_is_an_interruption(tmp_path, capsys, monkeypatch):
-    _, result = failing("stale-read", tmp_path)
+    _, result = failing("stale-read", tmp_path, rate_hz=30.0)
     pressed = functools.partial(shrink, now=pressing(2))
     monkeypatch.setattr("splitbrain.shrinking.stored_run.shrink", pressed)
     assert run_command(["shrink", str(result.path), "--store", str(tmp_path)]) == 2
