@@ -389,11 +389,13 @@ def test_runs_that_tested_too_little_do_not_count(run, why):
 @pytest.mark.slow("other cases in CI take all its branches", but=["measured2"])
 @pytest.mark.parametrize("measured", [Tally(4, 4), Tally(1, 1), Tally(4, 8), Tally(1, 8)])
 def test_required_runs_are_the_fewest_that_make_a_miss_unlikely(measured):
-    from scipy.stats import betabinom  # slow to import
+    def chance_of_no_failure(runs):
+        """By the beta-binomial distribution."""
+        passed = measured.runs - measured.failed
+        return math.comb(passed + runs, runs) / math.comb(measured.runs + 1 + runs, runs)
 
     runs = required_runs(HUNTED, measured)
-    rate = measured.failed + 1, measured.runs - measured.failed + 1
-    assert betabinom.pmf(0, runs, *rate) <= MISS_CHANCE < betabinom.pmf(0, runs - 1, *rate)
+    assert chance_of_no_failure(runs) <= MISS_CHANCE < chance_of_no_failure(runs - 1)
 
 
 def rechecked(outcomes, **options):

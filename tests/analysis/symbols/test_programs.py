@@ -202,17 +202,34 @@ def test_separate_debug_information_is_used_only_if_it_is_of_this_build(tmp_path
     assert (other.functions, "another build" in other.lack) == ((), True)
 
 
+ENGINE_WITHOUT_SERVER = """package main
+
+var readDuringFlush, cacheFilledLate, checkThenWrite, logSwitchedLate bool
+
+func main() {
+    store := open("data")
+    go store.flushWhenFull()
+    store.put("key", "old")
+    store.compareAndSet("key", store.get("key"), "new")
+    store.log.sync()
+}
+"""
+"""Most of the engine's size, and of the time to compile it, is that of `net/http`."""
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     "mode",
     ["exe", pytest.param("pie", marks=pytest.mark.slow("CI has the same program without PIE"))],
 )
 def test_a_stripped_go_program_has_the_lines_of_its_own_code(tmp_path, repository, mode):
+    sources = shutil.copytree(repository / "benchmarks/blind/engine", tmp_path / "engine")
+    (sources / "main.go").write_text(ENGINE_WITHOUT_SERVER)
     go, whole = find_go(), tmp_path / "whole"
     command = [go, "build", "-buildvcs=false", f"-buildmode={mode}", "-o", whole]
     command.append("-ldflags=-compressdwarf=false")
     environment = os.environ | {"CGO_ENABLED": "0"}
-    subprocess.run(command, cwd=repository / "benchmarks/blind/engine", env=environment, check=True)
+    subprocess.run(command, cwd=sources, env=environment, check=True)
     subprocess.run(["strip", "-o", tmp_path / "stripped", whole], check=True)
     program = read(tmp_path / "stripped")
     assert {Path(it.file).name for it in program.functions} == {"main.go", "store.go", "files.go"}
