@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from inner_pytest import run_apart, run_here
+from steps.inner_pytest import run_apart, run_here
 
 FIXTURE = """
 import pytest

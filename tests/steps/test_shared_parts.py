@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from inner_pytest import run_apart, run_here
+from steps.inner_pytest import run_apart, run_here
 
 from splitbrain import Checker, Verdict
 from splitbrain.core.errors import UsageError

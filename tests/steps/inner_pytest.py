@@ -16,6 +16,7 @@ _NESTED = (
     *("-pno:faulthandler", "-pno:unraisableexception"),  # the outer session has them
 )
 _COLUMNS = "200"
+_SUPPORT = Path(__file__).parents[1] / "support"
 
 
 def run_here(folder: Path, source: str, *options: str) -> str:
@@ -46,7 +47,7 @@ def run_apart(folder: Path, source: str, *options: str) -> str:
     done = subprocess.run(
         [sys.executable, "-m", "pytest", *_OPTIONS, *options],
         cwd=folder,
-        env={**os.environ, "COLUMNS": _COLUMNS, "PYTHONPATH": str(Path(__file__).parent)},
+        env={**os.environ, "COLUMNS": _COLUMNS, "PYTHONPATH": str(_SUPPORT)},
         capture_output=True,
         text=True,
         check=False,
