@@ -32,34 +32,40 @@ def longer(now: Any, item: Any) -> Any:
     return (now or "") + item if isinstance(item, str) else [*(now or []), item]
 
 
-@st.composite
-def histories(
-    draw: st.DrawFn, functions: tuple[str, ...], key: int, initial: Any
+def random_history(
+    rng: random.Random, functions: tuple[str, ...], key: int, initial: Any
 ) -> list[Operation]:
     """Generate a few operations that overlap at random, each by its own process.
 
     About half of the results come from a correct object, so that legal and illegal histories are
     both common.
     """
-    count = draw(st.integers(1, 5))
-    positions = draw(st.permutations(range(2 * count)))
+    count = rng.randint(1, 5)
+    positions = rng.sample(range(2 * count), 2 * count)
     now: Any = initial
     rows = []
     spans = [sorted(positions[2 * i : 2 * i + 2]) for i in range(count)]
     for number, (begin, end) in enumerate(sorted(spans, key=sum)):
-        f = draw(st.sampled_from(functions))
-        outcome = draw(st.sampled_from([Outcome.OK] * 5 + [Outcome.INFO, Outcome.FAIL]))
-        is_wrong = draw(st.integers(0, 3)) == 0
+        f = rng.choice(functions)
+        outcome = rng.choice([Outcome.OK] * 5 + [Outcome.INFO, Outcome.FAIL])
+        is_wrong = rng.randint(0, 3) == 0
         argument, result, applied = None, None, True
         if f == "read":
-            result = draw(values(functions, initial)) if is_wrong else now
-            applied = draw(st.integers(0, 7)) > 0
+            result = random_value(rng, functions, initial) if is_wrong else now
+            applied = rng.randint(0, 7) > 0
         elif f == "cas":
-            argument = [draw(values(functions, initial)), draw(values(functions, initial))]
+            argument = [
+                random_value(rng, functions, initial),
+                random_value(rng, functions, initial),
+            ]
             applied = (argument[0] == now) != is_wrong
             now = argument[1] if applied and outcome is Outcome.OK else now
         else:
-            argument = draw(items(initial) if f == "append" else values(functions, initial))
+            argument = (
+                random_item(rng, initial)
+                if f == "append"
+                else random_value(rng, functions, initial)
+            )
             applied = outcome is not Outcome.OK or not is_wrong
             if (
                 applied
@@ -86,18 +92,21 @@ def histories(
     return rows
 
 
-def values(functions: tuple[str, ...], initial: Any) -> st.SearchStrategy[Any]:
-    """Return the values of a key: with appends these are lists or strings, and null if empty."""
+def random_value(rng: random.Random, functions: tuple[str, ...], initial: Any) -> Any:
+    """Return a value of a key: with appends it is a list or a string, and null if empty."""
     if "append" not in functions:
-        return st.sampled_from(VALUES)
+        return rng.choice(VALUES)
+    length = rng.randint(1, 3)
     if isinstance(initial, str):
-        return st.text("ab", min_size=1, max_size=3)
-    return st.one_of(st.none(), st.lists(items(initial), min_size=1, max_size=3))
+        return "".join(rng.choices("ab", k=length))
+    return rng.choice([None, [random_item(rng, initial) for _ in range(length)]])
 
 
-def items(initial: Any) -> st.SearchStrategy[Any]:
-    """Return the values that are appended."""
-    return st.text("ab", min_size=1, max_size=2) if isinstance(initial, str) else st.integers(1, 3)
+def random_item(rng: random.Random, initial: Any) -> Any:
+    """Return a value to append."""
+    if isinstance(initial, str):
+        return "".join(rng.choices("ab", k=rng.randint(1, 2)))
+    return rng.randint(1, 3)
 
 
 def odd(batch: Sequence[list[Operation]], initial: Any) -> tuple[list[list[Operation]], Any]:
@@ -109,8 +118,13 @@ def odd(batch: Sequence[list[Operation]], initial: Any) -> tuple[list[list[Opera
 
 
 def batches(functions: tuple[str, ...], initial: Any) -> st.SearchStrategy[list[list[Operation]]]:
-    """Return many histories, one per key, for one call of the helper."""
-    return st.tuples(*(histories(functions, key, initial) for key in range(12))).map(list)
+    """Return many histories, one per key, for one call of the helper.
+
+    Hypothesis chooses only a seed, since drawing each field costs more than all the searches.
+    """
+    return st.randoms(use_true_random=True).map(
+        lambda rng: [random_history(rng, functions, key, initial) for key in range(12)]
+    )
 
 
 def both_searches(

@@ -1,5 +1,6 @@
 """Every method of `linearizable` agrees with a brute force from the definition."""
 
+import random
 from collections import Counter
 from typing import Any
 
@@ -37,38 +38,37 @@ NAMES = {
 }
 
 
-@st.composite
-def register_histories(draw: st.DrawFn, key: int, initial: Any) -> list[Operation]:
+def register_history(rng: random.Random, key: int, initial: Any) -> list[Operation]:
     """Generate a few operations on one register, most of them linearizable.
 
     Most values are written once; some histories write few values repeatedly. Wrong results
     and observed operations that fail make many histories illegal.
     """
-    count = draw(st.integers(1, 6))
-    positions = draw(st.permutations(range(2 * count)))
+    count = rng.randint(1, 6)
+    positions = rng.sample(range(2 * count), 2 * count)
     spans = sorted((sorted(positions[2 * i : 2 * i + 2]) for i in range(count)), key=sum)
-    repeats = draw(st.integers(0, 5)) == 0
-    names = draw(st.sampled_from([("read", "write"), ("read", "write", "cas", "cas")]))
+    repeats = rng.randint(0, 5) == 0
+    names = rng.choice([("read", "write"), ("read", "write", "cas", "cas")])
     now, version, known, rows = initial, 0, [initial], []
     for number, (begin, end) in enumerate(spans):
-        f = draw(st.sampled_from(names))
-        outcome = draw(st.sampled_from([Outcome.OK] * 5 + [Outcome.INFO, Outcome.FAIL]))
-        is_ok, is_wrong = outcome is Outcome.OK, draw(st.integers(0, 3)) == 0
-        fresh = draw(st.sampled_from((1, 2))) if repeats else number + 10
+        f = rng.choice(names)
+        outcome = rng.choice([Outcome.OK] * 5 + [Outcome.INFO, Outcome.FAIL])
+        is_ok, is_wrong = outcome is Outcome.OK, rng.randint(0, 3) == 0
+        fresh = rng.choice((1, 2)) if repeats else number + 10
         argument, result, applied = None, None, True
         acts = outcome is Outcome.OK or (outcome is Outcome.INFO and not is_wrong)
         if f == "read":
             to_come = number + 11  # what the next write may write
-            result = draw(st.sampled_from([*known, to_come, 99])) if is_wrong else now
+            result = rng.choice([*known, to_come, 99]) if is_wrong else now
         elif f == "cas":
-            expected = draw(st.sampled_from([now, now, now, *known]))
-            same = draw(st.integers(0, 9)) == 0
+            expected = rng.choice([now, now, now, *known])
+            same = rng.randint(0, 9) == 0
             argument = [expected, expected if same else fresh]
-            applied = (expected == now) != (is_wrong and draw(st.booleans()))
+            applied = (expected == now) != (is_wrong and rng.random() < 0.5)
             acts = acts and applied
         else:
             argument = fresh
-        if f != "cas" and is_ok and draw(st.integers(0, 9)) == 0:
+        if f != "cas" and is_ok and rng.randint(0, 9) == 0:
             acts = applied = False
         if acts and f != "read":
             now, version = (argument[1] if f == "cas" else argument), version + 1
@@ -94,14 +94,11 @@ def register_histories(draw: st.DrawFn, key: int, initial: Any) -> list[Operatio
     return rows
 
 
-def batches(initial: Any) -> st.SearchStrategy[list[list[Operation]]]:
-    return st.tuples(*(register_histories(key, initial) for key in range(KEYS))).map(list)
-
-
 @st.composite
 def judged_batches(draw: st.DrawFn) -> tuple[Any, list[list[Operation]]]:
-    initial = draw(st.sampled_from(INITIAL))
-    return initial, draw(batches(initial))
+    """The histories come from a seed, since drawing each field costs more than the check."""
+    initial, rng = draw(st.sampled_from(INITIAL)), draw(st.randoms(use_true_random=True))
+    return initial, [register_history(rng, key, initial) for key in range(KEYS)]
 
 
 def agree(explained: Any, initial: Any, batch: list[list[Operation]], seen: Counter[Any]) -> None:
