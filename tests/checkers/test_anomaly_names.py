@@ -1,13 +1,14 @@
 """The names of anomalies against their definitions, written out and tried on small histories."""
 
+import random
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from scaling import scaled
 
 from splitbrain.checkers.registers.deletions import Deletions
 from splitbrain.checkers.registers.linearizable import Linearizable
@@ -131,27 +132,26 @@ def stale_read(proof: list[Operation], initial: Any, explained: Any) -> bool:
     )
 
 
-@st.composite
-def histories(draw: st.DrawFn, key: int, functions: tuple[str, ...]) -> list[Operation]:
+def random_history(rng: random.Random, key: int, functions: tuple[str, ...]) -> list[Operation]:
     """A few operations on a register with replicas that lag, and some that overlap."""
     rows, written = [], [None]
-    repeats = draw(st.integers(0, 3)) == 0
-    for number in range(draw(st.integers(3, 7))):
-        f = "write" if number == 0 else draw(st.sampled_from(functions))
-        outcome = draw(st.sampled_from([Outcome.OK] * 9 + [Outcome.INFO, Outcome.FAIL]))
-        value = draw(st.sampled_from([*written, written[-1], *written[-2:]]))
-        fresh = draw(st.sampled_from((1, 2))) if repeats else 10 + number
-        result = draw(st.sampled_from([value] * 15 + [99])) if f == "read" else None
+    repeats = rng.randint(0, 3) == 0
+    for number in range(rng.randint(3, 7)):
+        f = "write" if number == 0 else rng.choice(functions)
+        outcome = rng.choice([Outcome.OK] * 9 + [Outcome.INFO, Outcome.FAIL])
+        value = rng.choice([*written, written[-1], *written[-2:]])
+        fresh = rng.choice((1, 2)) if repeats else 10 + number
+        result = rng.choice([value] * 15 + [99]) if f == "read" else None
         argument = {"write": fresh, "cas": [value, fresh]}.get(f)
         if f != "read":
             written.append(None if f == "delete" else fresh)
-        begin = 1000 * key + 100 * number - draw(st.sampled_from([0, 0, 0, 95, 195])) + number + 300
+        begin = 1000 * key + 100 * number - rng.choice([0, 0, 0, 95, 195]) + number + 300
         rows.append(
             Operation(
                 process=100 * key + number,
                 session=100 * key + number,
                 key=key,
-                node=draw(st.sampled_from(NODES)),
+                node=rng.choice(NODES),
                 f=f,
                 outcome=outcome,
                 invoke_index=begin,
@@ -163,8 +163,9 @@ def histories(draw: st.DrawFn, key: int, functions: tuple[str, ...]) -> list[Ope
     return rows
 
 
-def batches(*functions: str) -> st.SearchStrategy[list[list[Operation]]]:
-    return st.tuples(*(histories(key, functions) for key in range(KEYS))).map(list)
+def batches(count: int, *functions: str) -> Iterator[list[list[Operation]]]:
+    for rng in map(random.Random, range(count)):
+        yield [random_history(rng, key, functions) for key in range(KEYS)]
 
 
 def named_rightly(batch: list[list[Operation]], explained: Any, names: Counter[str]) -> None:
@@ -202,30 +203,23 @@ def named_rightly(batch: list[list[Operation]], explained: Any, names: Counter[s
 @pytest.mark.parametrize("functions", [("read", "read", "write"), ("read", "read", "write", "cas")])
 def test_linearizable_names_each_key_by_its_definition(explained, functions):
     names: Counter[str] = Counter()
-
-    @settings(max_examples=60)
-    @given(batches(*functions))
-    def run(batch):
+    for batch in batches(60, *functions):
         named_rightly(batch, explained, names)
-
-    run()
     assert {"lost-write", "stale-read", "thin-air-read"} <= set(names)
     assert ("lost-update" in names) is ("cas" in functions)
 
 
 @pytest.mark.thorough
-@given(batches("read", "read", "write"))
-def test_regular_names_lost_writes_by_their_definition(batch):
-    for rows in batch:
+def test_regular_names_lost_writes_by_their_definition():
+    for rows in chain.from_iterable(batches(scaled(60), "read", "read", "write")):
         verdict = Regular().check(from_history(History.of(rows)))
         names = {anomaly.name for anomaly in verdict.anomalies}
         assert ("lost-write" in names) is lost_write(rows, None), rows
 
 
 @pytest.mark.thorough
-@given(batches("read", "read", "write", "delete"))
-def test_deletions_name_lost_writes_by_their_definition(batch):
-    for rows in batch:
+def test_deletions_name_lost_writes_by_their_definition():
+    for rows in chain.from_iterable(batches(scaled(60), "read", "read", "write", "delete")):
         verdict = Deletions().check(from_history(History.of(rows)))
         done = [o for o in rows if updates(o) and o.outcome is Outcome.OK]
         names = {anomaly.name for anomaly in verdict.anomalies}
