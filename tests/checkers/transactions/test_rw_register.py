@@ -213,21 +213,26 @@ def test_versions_order_writes():
     assert judge(History.of(other)).valid
 
 
+@pytest.fixture(scope="module")
+def judged_from_null() -> list[tuple[History, Verdict]]:
+    rng = random.Random(7)
+    histories = [as_registers(random_history(rng)) for _ in range(60)]
+    return [(history, judge(history)) for history in histories]
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("initial", [0, 2**70, -0.0, "", False, []])
-def test_initial_value_of_registers(initial):
+def test_initial_value_of_registers(initial, judged_from_null):
     """Exchanging null and the initial value does not change the levels that hold."""
 
     def swapped(value):
         return initial if value is None else None if value == 3 else value
 
-    rng = random.Random(7)
     broken = 0
-    for _ in range(60):
-        history = as_registers(random_history(rng))
+    for history, expected in judged_from_null:
         other = changed(history, lambda f, key, value: [f, key, swapped(value)])
         verdict = RwRegister().check(from_history(other, initial=initial))
-        assert verdict.stats == judge(history).stats
+        assert verdict.stats == expected.stats
         broken += verdict.status is Status.INVALID
     assert broken
 

@@ -98,7 +98,8 @@ def test_removing_a_file_never_makes_the_verdict_better(
             continue
         shown = show_path(run)
         assert shown.status is not Status.VALID or whole.status is Status.VALID, file
-        assert RANK[check_path(run, CheckOptions()).status] >= RANK[whole.status], file
+        checked = check_path(run, CheckOptions())
+        assert RANK[checked.status] >= RANK[whole.status], file
         if file == "result.json":
             continue
         assert RANK[shown.status] >= RANK[whole.status], file
@@ -108,7 +109,7 @@ def test_removing_a_file_never_makes_the_verdict_better(
         )
         if is_evidence and whole.status is Status.VALID:
             assert shown.status is Status.UNKNOWN, file
-            assert check_path(run, CheckOptions()).status is Status.UNKNOWN, file
+            assert checked.status is Status.UNKNOWN, file
 
 
 @pytest.mark.thorough
