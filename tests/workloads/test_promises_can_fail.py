@@ -62,7 +62,7 @@ def run(workload: str, level: str | None, defect: str, weakness: str = "") -> Ru
         node_count=3,
         nemeses=(),
         time_limit_s=LOAD_S,
-        rate_hz=150,
+        rate_hz=75,
         seed=2,
     )
     return simulate(make_plan(options))
