@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from installed_sources import AS_INSTALLED
 
 from splitbrain.core.verdict import Status
 from splitbrain.engine.report.suite import SuiteEntry
@@ -130,8 +131,10 @@ def run_session(folder: Path, *options: str) -> Session:
 
 @pytest.fixture(scope="module")
 def session(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("suite")
+    (folder / "conftest.py").write_text(AS_INSTALLED)
     options = ("-p", "hypothesispytest", "--splitbrain-store=store", "--basetemp=tmp")
-    return run_session(tmp_path_factory.mktemp("suite"), *options)
+    return run_session(folder, *options)
 
 
 def test_the_smallest_failing_input_is_shown_and_only_its_run_is_kept(session):
@@ -209,4 +212,5 @@ def test_the_guide_on_hypothesis_passes(tmp_path, repository):
     guide = (repository / "docs/guides/hypothesis.md").read_text()
     (example,) = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)
     (tmp_path / "test_guide.py").write_text(example)
+    (tmp_path / "conftest.py").write_text(AS_INSTALLED)
     assert "1 passed" in run_session(tmp_path, "-p", "hypothesispytest", "test_guide.py").output

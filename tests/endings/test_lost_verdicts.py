@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from installed_sources import AS_INSTALLED
 
 pytestmark = pytest.mark.thorough
 
@@ -14,12 +15,9 @@ import asyncio, threading, unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from hypothesis import given, settings, strategies as st
 
 from splitbrain import Anomaly, Checker, Need, Verdict
-from splitbrain.pytest_plugin.hypothesis import SETTINGS
 
-FEW = settings(SETTINGS, max_examples=4, database=None, derandomize=True)
 starts = []
 
 class Picky(Checker):
@@ -50,6 +48,12 @@ def cluster(splitbrain_class, request):
         yield cluster
 """
 OWN_CLUSTERS = """
+from hypothesis import given, settings, strategies as st
+
+from splitbrain.pytest_plugin.hypothesis import SETTINGS
+
+FEW = settings(SETTINGS, max_examples=4, database=None, derandomize=True)
+
 def abandon_invalid(runner, value, data):
     with start(runner) as cluster:
         write(cluster, value)
@@ -198,7 +202,7 @@ def run_pytest(folder, source, *options, typed=""):
     (folder / "test_it.py").write_text(PRELUDE + source)
     command = [sys.executable, "-m", "pytest", "-v", "--cluster=sim", "--splitbrain-store=store"]
     done = subprocess.run(
-        [*command, *options],
+        [*command, "--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin", *options],
         cwd=folder,
         env={**os.environ, "COLUMNS": "200"},
         input=typed,
@@ -214,7 +218,8 @@ def list_outcomes(output):
 
 
 def test_a_verdict_counts_unless_the_test_itself_catches_it(tmp_path):
-    _, output = run_pytest(tmp_path, OWN_CLUSTERS)
+    (tmp_path / "conftest.py").write_text(AS_INSTALLED)
+    _, output = run_pytest(tmp_path, OWN_CLUSTERS, "-p", "hypothesispytest")
     assert list_outcomes(output) == [
         *("abandoned FAILED", "abandoned_as_expected XFAIL", "search_is_expected_to_fail PASSED"),
         *("thread FAILED", "pool FAILED", "task FAILED", "gathered PASSED"),

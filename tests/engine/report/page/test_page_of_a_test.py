@@ -60,6 +60,7 @@ def session(tmp_path_factory):
     folder = tmp_path_factory.mktemp("suite")
     (folder / "test_it.py").write_text(SUITE)
     command = [sys.executable, "-m", "pytest", "--cluster=sim", "--splitbrain-store=store"]
+    command += ["--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin"]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     runs = [file.parent for file in folder.glob(f"store/*/*/{TESTS}")]
     return done.stdout, {test.id.split("::")[1]: run for run in runs for test in read_tests(run)}
