@@ -14,7 +14,7 @@ import asyncio, concurrent.futures, contextlib, pytest
 from splitbrain import Checker, StepError, UsageError, Verdict
 from splitbrain.core.rules import Rule
 
-RAFT = {"system": "raft", "nodes": 3}
+RAFT = {"system": "raft", "nodes": 3, "parameters": {"cas": 0}}  # fewer kinds to sample
 
 class Doubts(Checker):
     def check(self, evidence):

@@ -62,7 +62,8 @@ def load(base, **members):
 
 def make_plan(**fields):
     usual = {"cluster": "sim", "system": "raft", "workload": "register", "nemeses": ()}
-    return Plan(**{**usual, "seed": 1, "node_count": 3, "time_limit_s": 1.0, **fields})
+    small = {"node_count": 3, "time_limit_s": 1.0, "rate_hz": 50.0}
+    return Plan(**{**usual, **small, "seed": 1, **fields})
 
 
 def make_checker(name):

@@ -21,6 +21,8 @@ from splitbrain.util.polling import wait_until
 
 HOURS_S = 10_000
 DEADLINE_S = 100
+RAFT = {"system": "raft", "nodes": 3, "rate": 20, "parameters": {"cas": 0}}
+"""Most of a run is its final phase, which samples each kind of operation at each node."""
 
 
 class Objection(Checker):
@@ -62,7 +64,7 @@ def checkers(request):
 
 @pytest.fixture
 def start(splitbrain, checkers):
-    return lambda: splitbrain.start(system="raft", nodes=3, rate=20, checkers=checkers)
+    return lambda: splitbrain.start(**RAFT, checkers=checkers)
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def await_alarm_in_step(start):
 def await_alarm_in_run(splitbrain, checkers=None):
     alarm = Fault(id="alarm", kind=f"{__file__}:Alarm", start=At(1), target=["n1"])
     options = {"time_limit": HOURS_S, "schedule": Schedule((alarm,)), "checkers": checkers}
-    splitbrain.run(system="raft", nodes=3, rate=20, **options)
+    splitbrain.run(**RAFT, **options)
 
 
 def test_normally(start):
@@ -138,7 +140,7 @@ def test_skiptest(start):
 @given(is_wanted=st.booleans())
 def test_assume(splitbrain, checkers, is_wanted):
     chosen = None if is_wanted else checkers  # only the discarded example has the anomaly
-    with splitbrain.start(system="raft", nodes=3, rate=20, checkers=chosen) as cluster:
+    with splitbrain.start(**RAFT, checkers=chosen) as cluster:
         partition(cluster)
         assume(is_wanted)
 
@@ -194,7 +196,7 @@ def test_ctrl_c_in_run(splitbrain, checkers, monkeypatch):
 
 def test_sigkill_in_step(splitbrain, arm):
     arm(signal.SIGKILL)
-    await_alarm_in_step(lambda: splitbrain.start(system="raft", nodes=3, rate=20))
+    await_alarm_in_step(lambda: splitbrain.start(**RAFT))
 
 
 def test_sigkill_in_run(splitbrain, arm):
