@@ -39,6 +39,9 @@ def uses_of_linux(code):
     names = {("ctypes", "CDLL")}
     for module, attributes in MACOS["LINUX_ONLY"].items():
         names |= {(module.__name__, attribute) for attribute in attributes}
+    words = {name for _, name in names} | {*MACOS["LINUX_FOLDERS"]}
+    if not any(word in code for word in words):  # most files need not be parsed
+        return []
     uses = []
     for node in ast.walk(ast.parse(code)):
         match node:

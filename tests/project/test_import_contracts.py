@@ -1,7 +1,10 @@
 """Each import contract is seen to fail once: a gate that never closes is none."""
 
+import os
+import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 from pathlib import Path
 
@@ -63,19 +66,20 @@ def _lay_out(repository: Path, target: Path) -> Path:
             copy = place / file.relative_to(repository / folder)
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_text(file.read_text())
+            os.utime(copy, (0, 0))  # the linter's cache notices an edit by this time
     (target / "tools").mkdir()
     for name in ("pyproject.toml", "tools/import_rings.py"):
         (target / name).write_text((repository / name).read_text())
     return target
 
 
-def _lint(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+def _run_linter(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     code = (
         f"import sys; sys.path.insert(0, {str(folder)!r}); "
         "from importlinter.cli import lint_imports_command; lint_imports_command()"
     )
     return subprocess.run(
-        [sys.executable, "-c", code, "--no-cache", "--config", "pyproject.toml", *arguments],
+        [sys.executable, "-c", code, "--config", "pyproject.toml", *arguments],
         cwd=folder,
         capture_output=True,
         text=True,
@@ -83,9 +87,18 @@ def _lint(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+def _lint(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Lint with a copy of the cache of the unchanged sources, so only edited files are parsed."""
+    with tempfile.TemporaryDirectory() as cache:
+        shutil.copytree(folder / "cache", cache, dirs_exist_ok=True)
+        return _run_linter(folder, "--cache-dir", cache, *arguments)
+
+
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return _lay_out(Path(__file__).parents[2], tmp_path_factory.mktemp("tree"))
+    folder = _lay_out(Path(__file__).parents[2], tmp_path_factory.mktemp("tree"))
+    _run_linter(folder, "--cache-dir", "cache", "--contract", "search-layers")  # a quick one
+    return folder
 
 
 def test_the_contracts_hold(tree: Path) -> None:

@@ -23,6 +23,8 @@ def functions(source: str) -> Iterator[tuple[int, str]]:
 
 
 def vague(source: str) -> list[int]:
+    if not VAGUE.search(source):  # most files need not be parsed
+        return []
     return [line for line, text in functions(source) if VAGUE.match(text)]
 
 
