@@ -1,9 +1,11 @@
 """Tests that share the cluster of a fixture, and `--splitbrain-repeat`."""
 
+import os
 import re
+import subprocess
+import sys
 
 import pytest
-from steps.inner_pytest import run_apart, run_here
 
 FIXTURE = """
 import pytest
@@ -211,13 +213,23 @@ def test_it(cluster):
 """
 
 
+def run_pytest(folder, source, *options):
+    (folder / "test_it.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-v", "--cluster", "sim", *options]
+    environment = {**os.environ, "COLUMNS": "120"}
+    done = subprocess.run(
+        command, cwd=folder, env=environment, capture_output=True, text=True, check=False
+    )
+    return done.stdout + done.stderr
+
+
 def list_outcomes(output):
     return re.findall(r"^test_it.py::(?:\w+::)?test_(\w+ [A-Z]+)", output, re.MULTILINE)
 
 
 @pytest.mark.thorough
 def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_path):
-    output = run_apart(tmp_path, FIXTURE + SHARING)
+    output = run_pytest(tmp_path, FIXTURE + SHARING)
     outcomes = re.findall(r"^test_it.py::test_([a-z]+)\S* ([A-Z]+)", output, re.MULTILINE)
     failed = [name for name, outcome in outcomes if outcome not in ("PASSED", "SKIPPED")]
     assert failed == ["third", "fifth", "sixth"], output
@@ -229,10 +241,10 @@ def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_pat
 
 
 @pytest.mark.slow("CI has other rows under xdist", but=["plain"])
-@pytest.mark.parametrize("options", [(), ("-p", "xdist", "-n", "2")], ids=["plain", "xdist"])
+@pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["plain", "xdist"])
 def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
     repeat = ("--splitbrain-seed", "5", "--splitbrain-repeat", "4", "--splitbrain-store", "store")
-    output = run_apart(tmp_path, FIXTURE + FLAKY, *repeat, *options)
+    output = run_pytest(tmp_path, FIXTURE + FLAKY, *repeat, *options)
     table = output.partition("= splitbrain =")[2].partition("= short test summary")[0]
     line = "2 of 4 seeds failed (50%); repeat one with --splitbrain-seed 6"
     assert table.count("test_flaky[3]") == 1, output
@@ -244,25 +256,25 @@ def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
 
 @pytest.mark.thorough
 def test_a_fixture_with_the_runner_of_one_test_is_told_which_to_use(tmp_path):
-    assert "use splitbrain_class, splitbrain_module" in run_here(tmp_path, WRONG_SCOPE)
+    assert "use splitbrain_class, splitbrain_module" in run_pytest(tmp_path, WRONG_SCOPE)
 
 
 @pytest.mark.thorough
 def test_a_test_that_asks_for_its_cluster_by_name_has_its_load_and_its_verdict(tmp_path):
-    output = run_here(tmp_path, FIXTURE + BY_NAME)
+    output = run_pytest(tmp_path, FIXTURE + BY_NAME)
     expected = ["first PASSED", "load PASSED", "culprit FAILED", "next PASSED"]
     assert list_outcomes(output) == expected, output
 
 
 @pytest.mark.thorough
 def test_the_fault_of_a_teardown_that_fails_does_not_reach_the_next_test(tmp_path):
-    output = run_here(tmp_path, FIXTURE + FAILING_TEARDOWN)
+    output = run_pytest(tmp_path, FIXTURE + FAILING_TEARDOWN)
     assert list_outcomes(output) == ["first PASSED", "first ERROR", "next PASSED"], output
 
 
 @pytest.mark.thorough
 def test_fixtures_clean_up_quietly_after_a_test_has_ended_their_cluster(tmp_path):
-    output = run_here(tmp_path, FIXTURE + CLEANUPS)
+    output = run_pytest(tmp_path, FIXTURE + CLEANUPS)
     lost = ["loses_its_teardown PASSED", "loses_its_teardown ERROR"]
     assert list_outcomes(output) == ["fails FAILED", "finishes PASSED", *lost], output
     assert "ended with test_loses_its_teardown (the test has called finish())" in output
@@ -270,7 +282,7 @@ def test_fixtures_clean_up_quietly_after_a_test_has_ended_their_cluster(tmp_path
 
 @pytest.mark.thorough
 def test_the_cluster_of_a_failed_test_ends_after_its_other_fixtures(tmp_path):
-    output = run_here(tmp_path, FIXTURE + LATE_END)
+    output = run_pytest(tmp_path, FIXTURE + LATE_END)
     expected = ["leaves_a_fault FAILED", "has_an_anomaly FAILED", "last FAILED"]
     assert list_outcomes(output) == expected, output
     flushed = (tmp_path / "flushed").read_text().split()
@@ -281,7 +293,7 @@ def test_the_cluster_of_a_failed_test_ends_after_its_other_fixtures(tmp_path):
 
 @pytest.mark.thorough
 def test_no_test_passes_without_the_fault_that_its_fixture_holds(tmp_path):
-    output = run_here(tmp_path, FIXTURE + FAULT_OF_A_CLASS)
+    output = run_pytest(tmp_path, FIXTURE + FAULT_OF_A_CLASS)
     expected = ["first PASSED", "second FAILED", "third PASSED", "fourth PASSED"]
     assert list_outcomes(output) == expected, output
     assert "kill-1 of `one_down` ended with an earlier test" in output
@@ -289,12 +301,12 @@ def test_no_test_passes_without_the_fault_that_its_fixture_holds(tmp_path):
 
 @pytest.mark.thorough
 def test_a_fixture_may_keep_a_node_down_until_its_teardown(tmp_path):
-    output = run_here(tmp_path, FIXTURE + STOPPING_FIXTURE)
+    output = run_pytest(tmp_path, FIXTURE + STOPPING_FIXTURE)
     assert list_outcomes(output) == ["first PASSED", "second PASSED", "third PASSED"], output
 
 
 @pytest.mark.thorough
 def test_a_fixture_that_is_set_up_again_ends_only_its_old_cluster(tmp_path):
-    output = run_here(tmp_path, FIXTURE + IN_ORDER, "--splitbrain-repeat", "2")
+    output = run_pytest(tmp_path, FIXTURE + IN_ORDER, "--splitbrain-repeat", "2")
     assert "4 passed" in output, output
     assert "2 runs: 2 valid" in output

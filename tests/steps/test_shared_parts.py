@@ -1,10 +1,13 @@
 """On a shared cluster, each test has its own verdict, warnings and part of the run."""
 
 import json
+import os
 import re
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
-from steps.inner_pytest import run_apart, run_here
 
 from splitbrain import Checker, Verdict
 from splitbrain.core.errors import UsageError
@@ -175,8 +178,19 @@ class TestMany:
 """
 
 
-def run_pytest(folder, source, run=run_here):
-    return run(folder, PRELUDE + source, "--splitbrain-store=store")
+def run_pytest(folder, source, *options):
+    (folder / "test_it.py").write_text(PRELUDE + source)
+    support = str(Path(__file__).parents[1] / "support")
+    command = [sys.executable, "-m", "pytest", "-v", "--cluster=sim", "--splitbrain-store=store"]
+    done = subprocess.run(
+        [*command, *options],
+        cwd=folder,
+        env={**os.environ, "COLUMNS": "200", "PYTHONPATH": support},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return done.stdout + done.stderr
 
 
 def list_rows(output):
@@ -258,7 +272,7 @@ def test_lasting_errors_fail_the_test_that_caused_them(tmp_path):
 
 @pytest.mark.thorough
 def test_a_checkpoint_judges_no_more_evidence_after_many_tests(tmp_path):
-    output = run_pytest(tmp_path, MANY, run_apart)  # it patches splitbrain
+    output = run_pytest(tmp_path, MANY)
     assert "30 passed" in output, output
     sizes = json.loads((tmp_path / "sizes.json").read_text())
     assert 0 < max(sizes[20:]) <= max(sizes[1:6]), sizes
