@@ -48,7 +48,7 @@ def plan(system: str, seed: int, **options: bool) -> Plan:
     )
 
 
-@pytest.mark.slow("other cases in CI take nearly all its branches")
+@pytest.mark.thorough
 def test_the_system_is_linearizable_until_copies_answer_reads(system: str) -> None:
     for seed in range(4):
         result = simulate(plan(system, seed))

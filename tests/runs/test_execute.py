@@ -532,9 +532,7 @@ def test_simulated_clients_take_their_time_unless_a_bug_wants_more(
     assert plan.rate_hz == rate_hz
 
 
-@pytest.mark.slow(
-    "CI has the mistakes that come before a fault", but=["invoke", "open", "no reply"]
-)
+@pytest.mark.thorough
 @pytest.mark.parametrize("where", ["invoke", "open", "after a fault", "no reply"])
 def test_a_client_with_a_programming_error_is_named_and_the_system_not_accused(
     memory: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, where: str

@@ -43,7 +43,7 @@ def test_counters_without_persistence_are_not_accused() -> None:
     assert "restart after a crash" in result.verdicts["counter"].reasons[0]
 
 
-@pytest.mark.slow("other cases in CI take all its branches")
+@pytest.mark.thorough
 def test_a_bank_without_persistence_is_unknown() -> None:
     result = run(workload="accounts", options={"persisted": []}, nemeses=("kill",))
     assert result.verdicts["accounts"].status is Status.UNKNOWN

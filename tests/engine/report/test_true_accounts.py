@@ -182,7 +182,7 @@ def test_errors_are_counted_alike_with_and_without_urls(outage):
     )
 
 
-@pytest.mark.slow("other cases in CI take nearly all its branches")
+@pytest.mark.thorough
 def test_nodes_that_answered_through_a_balancer_were_reached(stale):
     truth, evidence, _ = stale
     history = evidence.history
