@@ -209,6 +209,25 @@ def test_linearizable_names_each_key_by_its_definition(explained, functions):
     assert ("lost-update" in names) is ("cas" in functions)
 
 
+@pytest.mark.parametrize(("ghost", "name"), [(99, "thin-air-read"), (15, "failed-write-observed")])
+def test_a_read_that_seemed_a_lost_update_hides_no_worse_read(ghost, name):
+    rows = [
+        ("write", 15, None, Outcome.FAIL, 0, 1),
+        ("write", 10, None, Outcome.OK, 2, 5),
+        ("read", None, ghost, Outcome.OK, 3, 6),
+        ("write", 12, None, Outcome.OK, 4, 7),
+        ("cas", [10, 13], None, Outcome.OK, 8, 9),
+        ("read", None, 12, Outcome.OK, 10, 11),
+    ]
+    history = History.of(
+        Operation(process=begin, session=begin, f=f, outcome=outcome, argument=argument,
+                  result=result, invoke_index=begin, complete_index=end)
+        for f, argument, result, outcome, begin, end in rows
+    )  # fmt: skip
+    (anomaly,) = Linearizable().check(from_history(history)).anomalies
+    assert (anomaly.name, anomaly.operations[-1].result) == (name, ghost)
+
+
 @pytest.mark.thorough
 def test_regular_names_lost_writes_by_their_definition():
     for rows in chain.from_iterable(batches(scaled(60), "read", "read", "write")):

@@ -10,12 +10,18 @@ from splitbrain.checkers.registers.linearizability.decided_keys import DecidedKe
 from splitbrain.checkers.registers.linearizability.encoding import EncodedKey
 from splitbrain.checkers.registers.porcupine.process import Answer
 from splitbrain.checkers.registers.version_order import find_stale_by_version
-from splitbrain.checkers.shared.observations import get_observed_value
+from splitbrain.checkers.shared.observations import (
+    drop_end_if_unknown,
+    get_observed_value,
+    is_well_formed,
+)
 from splitbrain.checkers.shared.other_form import format_other_form_hint
+from splitbrain.core.history import History
 from splitbrain.core.value import Value
 from splitbrain.core.verdict import Anomaly
 
 ANOMALY_LIMIT = 10
+_UNWRITTEN = ("failed-write-observed", "thin-air-read")
 
 
 def explain_anomalies(batch: DecidedKeys) -> tuple[Anomaly, ...]:
@@ -65,8 +71,21 @@ def _explain_key(
 
     # If a stale read only made an update look wrong, accuse the read instead.
     key_history = batch.history.take(batch.clusters.parts.key == key)
-    violation = blame.blame_read(violation, key_history, batch.model, batch.initial, batch.phrases)
-    return _add_hint(batch, violation)
+    blamed = blame.blame_read(violation, key_history, batch.model, batch.initial, batch.phrases)
+    if blamed is not violation:  # the milder name may no longer be the worst of the key
+        blamed = _find_unwritten_value(batch, key_history) or blamed
+    return _add_hint(batch, blamed)
+
+
+def _find_unwritten_value(batch: DecidedKeys, key_history: History) -> Anomaly | None:
+    """Return the anomaly of an operation on a short register that saw what nobody wrote."""
+    from splitbrain.checkers.registers.linearizability import diagnosis  # noqa: PLC0415
+
+    if len(key_history) > diagnosis.SMALL_KEY_LIMIT or key_history.is_f("append").any():
+        return None
+    operations = [drop_end_if_unknown(it) for it in key_history if is_well_formed(it)]
+    case = diagnosis.RegisterCase(operations, operations, batch.initial, batch.phrases)
+    return next((it for it in case.find_violations() if it.name in _UNWRITTEN), None)
 
 
 def _add_hint(batch: DecidedKeys, anomaly: Anomaly) -> Anomaly:
