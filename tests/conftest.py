@@ -12,12 +12,12 @@ import pytest
 from allowed_skips import SkipGuard
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from left_states import find_left_states, list_states
 from recorded_results import ResultRecorder, Results, Resumer
 from scaling import EXAMPLES
 from time_limit import TimeLimit
 
 from splitbrain.cluster.embedded import preflight, user_namespace
-from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.packages import missing_here
 from splitbrain.cluster.programs import has_program
 from splitbrain.pytest_plugin.guards import HOOKS
@@ -167,18 +167,7 @@ def _nothing_left(request: pytest.FixtureRequest):
     if not request.node.get_closest_marker("embedded"):
         yield
         return
-    before = _states()
+    before = list_states()
     yield
-    left = sorted(name for name in _states() - before if not _another_lives(name))
+    left = find_left_states(before)
     assert not left, f"left behind: {left}"
-
-
-def _states() -> set[str]:
-    folder = parent()
-    return {path.name for path in folder.iterdir()} if folder.is_dir() else set()
-
-
-def _another_lives(name: str) -> bool:
-    """Return whether a state belongs to another running controller."""
-    owner = name.removeprefix(".new-").partition("-")[0]
-    return owner != str(os.getpid()) and Path(f"/proc/{owner}").exists()

@@ -5,11 +5,11 @@ daemons can serve the next run, and gives that run unused keys. After a run that
 cluster is removed, so that one failure does not cause another.
 """
 
-import os
 from dataclasses import replace
 from pathlib import Path
 
-from splitbrain.cluster.embedded.state import parent
+from left_states import list_own_states
+
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.runs.execute import execute
@@ -23,7 +23,7 @@ class SharedCluster:
     def __init__(self) -> None:
         self._hosts = KeptHosts()
         self._plans: list[Plan] = []
-        self._known_states = _own_states()
+        self._known_states = list_own_states()
 
     def execute(self, plan: Plan, store: Path) -> RunResult:
         """Execute a plan, on the cluster of the previous run if that has the same system."""
@@ -48,16 +48,10 @@ class SharedCluster:
     def close(self) -> None:
         """Remove the hosts, and check that nothing is left of them. Another run may follow."""
         self._remove()
-        left = _own_states() - self._known_states
+        left = list_own_states() - self._known_states
         self._known_states |= left
         assert not left, f"left behind: {sorted(left)}"
 
     def _remove(self) -> None:
         hosts, self._hosts, self._plans = self._hosts, KeptHosts(), []
         hosts.close()
-
-
-def _own_states() -> set[str]:
-    """Return the state directories of the embedded clusters that this process has made."""
-    names = (path.name for path in parent().glob("*"))
-    return {name for name in names if name.removeprefix(".new-").startswith(f"{os.getpid()}-")}
