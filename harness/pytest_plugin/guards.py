@@ -21,6 +21,7 @@ import re
 import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -173,11 +174,12 @@ class GuardHooks:
     def __init__(self) -> None:
         self._item: pytest.Item | None = None
         self._is_enabled = False
+        self._read_strictness = cache(_read_strictness)  # parsing takes longer than many a test
 
     def enable(self) -> None:
         """Apply strictness to this test and all later ones. Other sessions read no settings."""
         if not self._is_enabled and self._item is not None:
-            _add_own_filter(is_strict=_is_strict(self._item))
+            _add_own_filter(is_strict=self._is_strict(self._item))
             self._is_enabled = True
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -186,7 +188,7 @@ class GuardHooks:
         self._item = item
         with self.ending_with_guards(item):
             if self._is_enabled:
-                _add_own_filter(is_strict=_is_strict(item))
+                _add_own_filter(is_strict=self._is_strict(item))
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -217,21 +219,25 @@ class GuardHooks:
             _registry.clear()
             _stopped_lines.clear()
 
+    def _is_strict(self, item: pytest.Item) -> bool:
+        """Return the option, or else the setting that is nearest to the test."""
+        if item.config.getoption(OPTION):
+            return True
+        folders = [it for it in item.path.parents if it.is_relative_to(item.config.rootpath)]
+        for folder in (*(folders or [item.path.parent]), item.config.invocation_params.dir):
+            try:
+                if (is_strict := self._read_strictness(folder)) is not None:
+                    return is_strict
+            except UsageError as error:
+                where = f"in {folder}, which was searched for the setting `strict`"
+                defer_guards([f"{error} ({where})"])
+        return False
+
 
 HOOKS = pytest.StashKey[GuardHooks]()
 
 
-def _is_strict(item: pytest.Item) -> bool:
-    """Return the option, or else the setting that is nearest to the test."""
+def _read_strictness(folder: Path) -> bool | None:
     from splitbrain.cli.settings import read_strictness  # noqa: PLC0415 - keeps pytest quick
 
-    if item.config.getoption(OPTION):
-        return True
-    folders = [it for it in item.path.parents if it.is_relative_to(item.config.rootpath)]
-    for folder in (*(folders or [item.path.parent]), item.config.invocation_params.dir):
-        try:
-            if (is_strict := read_strictness(folder)) is not None:
-                return is_strict
-        except UsageError as error:
-            defer_guards([f"{error} (in {folder}, which was searched for the setting `strict`)"])
-    return False
+    return read_strictness(folder)

@@ -80,6 +80,15 @@ def test_the_setting_that_is_nearest_to_a_test_decides(run_pytest, top, near, ou
     assert session.outcomes == {"raised": outcome, "deferred": outcome}
 
 
+def test_a_session_reads_the_settings_of_a_folder_once(run_pytest, monkeypatch):
+    """Parsing a pyproject.toml takes longer than many a test."""
+    asked = []
+    monkeypatch.setattr("splitbrain.cli.settings.read_strictness", asked.append)
+    session = run_pytest(BOTH_KINDS, prelude=PRELUDE)
+    assert session.outcomes == {"raised": "passed", "deferred": "passed"}
+    assert asked.count(Path.cwd()) == 1
+
+
 def test_a_setting_that_cannot_be_read_is_a_guard(run_pytest):
     Path("splitbrain.toml").write_text("strict = 1")
     session = run_pytest("def test_it(): pass", prelude=PRELUDE)
