@@ -174,7 +174,10 @@ class AgentDaemons(Daemons):
         self._find_last_to_stop = find_nodes
 
     def stop(self) -> None:
-        """Stop all daemons for good, each before those that it has started after."""
+        """Stop all daemons for good, each before those that it has started after.
+
+        All nodes are told first, so that a daemon that fails at the loss of a peer has not crashed.
+        """
         last = self._find_last_to_stop()
         self._find_last_to_stop = tuple
         with self._lock:
@@ -184,8 +187,9 @@ class AgentDaemons(Daemons):
             # The stack calls the last one first, and goes on after an error.
             with contextlib.ExitStack() as stack:
                 for group in reversed([*stop_order(self._prerequisites)]):
-                    stack.callback(self._end, [it for it in group if it[0] in last])
-                    stack.callback(self._end, [it for it in group if it[0] not in last])
+                    stack.callback(self._send, "end", [it for it in group if it[0] in last])
+                    stack.callback(self._send, "end", [it for it in group if it[0] not in last])
+                self._send("let-end", [*self._prerequisites])
 
     def kill(self, layer: str, nodes: Sequence[str], daemon: str | None = None) -> Value:
         return self._hold(layer, Hold.DOWN, "kill", nodes, daemon)
@@ -707,12 +711,12 @@ class AgentDaemons(Daemons):
         except NodeRefusedError as error:
             raise DaemonStartError(f"{node}: {error.why}") from error
 
-    def _end(self, targets: Sequence[Target]) -> None:
-        def end_node(node: str) -> None:
+    def _send(self, command: str, targets: Sequence[Target]) -> None:
+        def send_to_node(node: str) -> None:
             names: list[Value] = [name for at, name in targets if at == node]
-            ask(self._host(node), "end", {"names": names})
+            ask(self._host(node), command, {"names": names})
 
-        on_nodes(_by_node(targets), end_node)
+        on_nodes(_by_node(targets), send_to_node)
 
     def _spec_value(self, spec: DaemonSpec) -> Value:
         environment = {**self._environment, **spec.env}

@@ -158,6 +158,13 @@ def are_idle(request: dict[str, Any]) -> dict[str, Any]:
     return {"are_idle": all(map(is_idle, request["daemons"]))}
 
 
+def let_end(request: dict[str, Any]) -> dict[str, Any]:
+    """Announce the `end` of daemons: from now on they are not restarted, and no exit is logged."""
+    for name in request["names"]:
+        keeper.let_end(name)
+    return {}
+
+
 def end(request: dict[str, Any]) -> dict[str, Any]:
     """Stop daemons for good, with SIGTERM first."""
     paths.forget(HELD_DOWN)

@@ -101,6 +101,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "are-idle": daemons.are_idle,
     "adopt": daemons.adopt,
     "restart": daemons.restart,
+    "let-end": daemons.let_end,
     "end": daemons.end,
     "running": daemons.running,
     "resources": resources.count_resources,
@@ -146,7 +147,7 @@ _COMMANDS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 # they leave no process behind, trace no process, and leave this process unchanged.
 _QUERIES = frozenset(
     {"running", "resources", "expired", "unskewed-time", "wall-clock-now", "resume-use"}
-    | {"await-command", "read-file", "sync", "put", "leftover", "are-idle"}
+    | {"await-command", "read-file", "sync", "put", "leftover", "are-idle", "let-end"}
 )
 # These need no child either, provided that the watchdog already runs.
 _SIMPLE_FAULT_COMMANDS = frozenset(
