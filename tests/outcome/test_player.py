@@ -203,6 +203,11 @@ def test_reports_show_only_the_steps_that_the_user_has_written(stage, steps, is_
     assert (stage.transcript.is_partial, len(stage.transcript.steps)) == (is_partial, shown)
 
 
+@pytest.mark.parametrize(("has_epilogue", "text"), [(True, "the judged part ended"), (False, "")])
+def test_an_end_says_so_if_steps_follow_that_are_not_judged(stage, has_epilogue, text):
+    assert stage.take(End(has_epilogue=has_epilogue)).text == text
+
+
 def test_a_step_is_recorded_with_its_fault_and_the_beginning_of_its_texts(stage):
     text = "x" * (TEXT_LIMIT + 1)
     stage.faults.heal = give(Answer(text))

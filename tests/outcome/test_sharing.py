@@ -8,6 +8,7 @@ import pytest
 from splitbrain.core.scenario import Sleep
 from splitbrain.core.script import BeginTest, Checkpoint, End
 from splitbrain.pytest_plugin.shared_block import find_definition
+from splitbrain.pytest_plugin.steps.block import Block
 
 PRELUDE = """
 DOUBT = CheckpointResult(doubts={"faults": "nothing was tested"})
@@ -54,6 +55,22 @@ def test_tests_that_do_no_harm_share_one_run_with_a_checkpoint_each(share, runs)
     rows = {name: [it["fixture"] for it in entries] for name, entries in session.entries.items()}
     assert rows.pop("end")[0].endswith(".py::cluster (shared)")
     assert rows == {name: [None] for name in list_tests(run)}
+
+
+def test_what_a_checkpoint_prints_is_output_of_its_test(share, monkeypatch):
+    check_test = Block.check_test
+
+    def print_and_check(*arguments, **keywords):
+        print("checking the cluster")
+        return check_test(*arguments, **keywords)
+
+    monkeypatch.setattr(Block, "check_test", print_and_check)
+    session = share("""
+        def test_user(cluster): pass
+        def test_end(): pass
+    """)
+    assert "checking the cluster" in session.texts["user"]
+    assert "checking the cluster" not in session.texts["end"]
 
 
 def test_the_test_that_does_harm_gets_the_verdict_and_the_next_a_new_cluster(share, runs):
