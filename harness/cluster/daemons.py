@@ -176,7 +176,7 @@ class AgentDaemons(Daemons):
     def stop(self) -> None:
         """Stop all daemons for good, each before those that it has started after.
 
-        All nodes are told first, so that a daemon that fails at the loss of a peer has not crashed.
+        All nodes are told first, so that an exit at the loss of a peer is not logged as a crash.
         """
         last = self._find_last_to_stop()
         self._find_last_to_stop = tuple

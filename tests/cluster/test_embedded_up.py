@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from left_states import list_own_states
 
 from splitbrain.cluster.embedded import host
 from splitbrain.cluster.embedded.cluster import Embedded, nft_reason
 from splitbrain.cluster.embedded.network_namespace import is_program_private
-from splitbrain.cluster.embedded.state import parent
 from splitbrain.cluster.embedded.user_namespace import has_one_id
 from splitbrain.core.errors import HarnessError, RemoteError, SetupError, UsageError
 
@@ -324,7 +324,7 @@ def test_nftables_is_available():
 @pytest.mark.slow("CI brings up clusters of five hosts")
 @pytest.mark.parametrize("count", [3, 50])
 def test_many_hosts(count, capsys):
-    before = set(parent().iterdir())
+    before = list_own_states()
     cluster = Embedded(node_count=count)
     with cluster.entered():
         try:
@@ -343,8 +343,7 @@ def test_many_hosts(count, capsys):
             cluster.down()
     with capsys.disabled():
         print(f"\n{count} hosts: up in {up_s:.2f} s, down in {time.monotonic() - began:.2f} s")
-    ours = {path for path in parent().iterdir() if path.name.startswith(f"{os.getpid()}-")}
-    assert ours <= before
+    assert list_own_states() <= before
 
 
 def _watchdog(host) -> int:

@@ -14,10 +14,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from left_states import list_states
 
 from splitbrain import catalog
 from splitbrain.cluster.embedded.cluster import Embedded
-from splitbrain.cluster.embedded.state import parent
 from splitbrain.core.run import Plan, RunResult
 from splitbrain.core.verdict import Status
 from splitbrain.engine.controller.evidence import fetcher
@@ -267,11 +267,6 @@ def running(pid: int) -> bool:
         return False
 
 
-def own_state() -> set[str]:
-    folder = parent()
-    return {path.name for path in folder.iterdir()} if folder.is_dir() else set()
-
-
 @pytest.mark.slow("CI interrupts each phase without hosts", but=["main"])
 @pytest.mark.parametrize("phase", ["up", "install", "main"])
 def test_ctrl_c_heals_judges_and_leaves_nothing(begin: Begin, tmp_path: Path, phase: str) -> None:
@@ -330,13 +325,13 @@ def test_a_controller_killed_with_9_leaves_no_host_and_a_run_that_can_be_judged(
     controller.wait_for(lambda: "main" in controller.phases())
     controller.wait_for(lambda: (tmp_path / "latest" / "journal").read_bytes().count(b'"ok"') > 50)
     children = controller.children()
-    mine = {name for name in own_state() if name.startswith(f"{controller.process.pid}-")}
+    mine = {name for name in list_states() if name.startswith(f"{controller.process.pid}-")}
     assert children
     assert mine
     controller.process.send_signal(signal.SIGKILL)
     assert controller.end()[0] == -signal.SIGKILL
     assert await_death(children) == set()
-    assert not mine & own_state()
+    assert not mine & list_states()
     result = check_path((tmp_path / "latest").resolve(), CheckOptions())
     assert result.status is Status.UNKNOWN
     assert result.verdicts["linearizable"].status is Status.VALID, why(result)
@@ -484,7 +479,7 @@ def test_ten_kills_at_random_moments_leave_nothing_and_a_store_that_can_be_judge
         assert await_death(children) == set(), told
         deadline = time.monotonic() + 60
         while left := {
-            *(name for name in own_state() if name.startswith((f"{pid}-", f".new-{pid}-"))),
+            *(name for name in list_states() if name.startswith((f"{pid}-", f".new-{pid}-"))),
             *(places & networks()),
         }:
             assert time.monotonic() < deadline, f"{told}: {left}"

@@ -1,8 +1,8 @@
 """Finds the state directories of embedded runs that a test has left behind.
 
 All workers of a session share one parent folder, so a new directory in it may be another test's.
-One of this process is left at once. One of another process is left only if that process has ended
-and the directory stays: a killed controller's watcher needs a moment to remove it.
+A directory of this process counts at once. That of another process counts only if the process has
+ended and the directory stays, since a killed controller's watcher needs a moment to remove it.
 """
 
 import os
