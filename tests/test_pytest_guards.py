@@ -1,11 +1,9 @@
 """A guard warns once, and fails its test under strictness. A step's lost error always does."""
 
-import os
 import re
-import subprocess
-import sys
 
 import pytest
+from forked_python import run_pytest_in
 
 pytestmark = pytest.mark.thorough
 
@@ -137,15 +135,8 @@ MISTAKEN = {
 
 def run_pytest(folder, *options):
     (folder / "test_suite.py").write_text(SUITE)
-    usual = ["-q", "-p", "splitbrain.pytest_plugin", "--splitbrain-cluster=sim", "--basetemp=tmp"]
-    return subprocess.run(
-        [sys.executable, "-m", "pytest", *usual, *options],
-        cwd=folder,
-        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "COLUMNS": "120"},
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
+    usual = ("-q", "--splitbrain-cluster=sim", "--basetemp=tmp")
+    return run_pytest_in(folder, *usual, *options, COLUMNS="120").stdout
 
 
 def list_failed(output):

@@ -1,11 +1,9 @@
 """The totals of a suite agree with its rows, and repeats count only seeds that differed."""
 
-import os
 import re
-import subprocess
-import sys
 
 import pytest
+from forked_python import run_pytest_in
 
 pytestmark = pytest.mark.thorough
 
@@ -81,15 +79,8 @@ class Old(unittest.TestCase):
 def run_pytest(folder, source, *options):
     """Return the output, and the lines of the table by the name of their row."""
     (folder / "test_it.py").write_text(source)
-    usual = ["-p", "splitbrain.pytest_plugin", "--splitbrain-cluster=sim", "--basetemp=tmp"]
-    output = subprocess.run(
-        [sys.executable, "-m", "pytest", *usual, "--splitbrain-store=store", *options],
-        cwd=folder,
-        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "COLUMNS": "120"},
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
+    usual = ("--splitbrain-cluster=sim", "--basetemp=tmp", "--splitbrain-store=store")
+    output = run_pytest_in(folder, *usual, *options, COLUMNS="120").stdout
     table = output.partition("= splitbrain =")[2]
     return output, dict(re.findall(r"^[✓✗-] (\S+)(.*\n(?: .*\n)*)", table, re.MULTILINE))
 

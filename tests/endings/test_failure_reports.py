@@ -1,14 +1,12 @@
 """What one pytest session says about Hypothesis, subtests, mistakes and a remote worker."""
 
 import json
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from forked_python import run_pytest_in
 from installed_sources import AS_INSTALLED
 
 from splitbrain.core.verdict import Status
@@ -117,15 +115,7 @@ class Session(NamedTuple):
 def run_session(folder: Path, *options: str) -> Session:
     (folder / "test_suite.py").write_text(SUITE)
     (folder / "pytest.ini").touch()
-    plugins = ("--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin")
-    done = subprocess.run(
-        (sys.executable, "-m", "pytest", "-q", *plugins, "--cluster=sim", *options),
-        cwd=folder,
-        env={**os.environ, "COLUMNS": "100"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    done = run_pytest_in(folder, "-q", "--cluster=sim", *options, COLUMNS="100")
     return Session(folder, done.stdout + done.stderr)
 
 

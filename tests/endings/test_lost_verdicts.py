@@ -1,11 +1,9 @@
 """An invalid run fails its test whoever catches its exception, unless the test expects it."""
 
-import os
 import re
-import subprocess
-import sys
 
 import pytest
+from forked_python import run_pytest_in
 from installed_sources import AS_INSTALLED
 
 pytestmark = pytest.mark.thorough
@@ -200,16 +198,8 @@ class TestShared:
 
 def run_pytest(folder, source, *options, typed=""):
     (folder / "test_it.py").write_text(PRELUDE + source)
-    command = [sys.executable, "-m", "pytest", "-v", "--cluster=sim", "--splitbrain-store=store"]
-    done = subprocess.run(
-        [*command, "--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin", *options],
-        cwd=folder,
-        env={**os.environ, "COLUMNS": "200"},
-        input=typed,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    usual = ("-v", "--cluster=sim", "--splitbrain-store=store")
+    done = run_pytest_in(folder, *usual, *options, typed=typed, COLUMNS="200")
     return done.returncode, done.stdout + done.stderr
 
 

@@ -2,15 +2,13 @@
 
 import copy
 import dataclasses
-import os
 import pickle
-import subprocess
-import sys
 from unittest.mock import Mock
 from xml.etree import ElementTree as ET
 
 import msgspec
 import pytest
+from forked_python import run_pytest_in
 
 from splitbrain.core.findings import Tally
 from splitbrain.shrinking.recheck import Presence, Recheck
@@ -126,15 +124,8 @@ def test_passes_by_asking_the_future(splitbrain):
 @pytest.mark.thorough
 def test_an_unseen_verdict_is_a_failure_of_its_test(tmp_path):
     (tmp_path / "test_it.py").write_text(SUITE)
-    options = ["-p", "splitbrain.pytest_plugin", "--cluster=sim", "--junitxml=junit.xml"]
-    output = subprocess.run(
-        [sys.executable, "-m", "pytest", *options, "--basetemp=tmp"],
-        cwd=tmp_path,
-        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "COLUMNS": "160"},
-        capture_output=True,
-        text=True,
-        check=False,
-    ).stdout
+    options = ("--cluster=sim", "--junitxml=junit.xml", "--basetemp=tmp")
+    output = run_pytest_in(tmp_path, *options, COLUMNS="160").stdout
 
     cases = ET.parse(tmp_path / "junit.xml").iter("testcase")
     endings = {case.get("name"): [child.tag for child in case] for case in cases}

@@ -1,11 +1,9 @@
 """Tests that share the cluster of a fixture, and `--splitbrain-repeat`."""
 
-import os
 import re
-import subprocess
-import sys
 
 import pytest
+from forked_python import run_pytest_in
 
 FIXTURE = """
 import pytest
@@ -215,11 +213,7 @@ def test_it(cluster):
 
 def run_pytest(folder, source, *options):
     (folder / "test_it.py").write_text(source)
-    command = [sys.executable, "-m", "pytest", "-v", "--cluster", "sim", *options]
-    environment = {**os.environ, "COLUMNS": "120"}
-    done = subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, check=False
-    )
+    done = run_pytest_in(folder, "-v", "--cluster", "sim", *options, COLUMNS="120")
     return done.stdout + done.stderr
 
 
@@ -241,7 +235,7 @@ def test_a_failure_belongs_to_its_test_and_later_tests_get_a_new_cluster(tmp_pat
 
 
 @pytest.mark.slow("CI has other rows under xdist", but=["plain"])
-@pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["plain", "xdist"])
+@pytest.mark.parametrize("options", [(), ("-p", "xdist", "-n", "2")], ids=["plain", "xdist"])
 def test_repetitions_share_one_row_with_a_seed_that_failed(tmp_path, options):
     repeat = ("--splitbrain-seed", "5", "--splitbrain-repeat", "4", "--splitbrain-store", "store")
     output = run_pytest(tmp_path, FIXTURE + FLAKY, *repeat, *options)

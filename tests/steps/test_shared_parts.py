@@ -1,13 +1,11 @@
 """On a shared cluster, each test has its own verdict, warnings and part of the run."""
 
 import json
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+from forked_python import run_pytest_in
 
 from splitbrain import Checker, Verdict
 from splitbrain.core.errors import UsageError
@@ -181,15 +179,8 @@ class TestMany:
 def run_pytest(folder, source, *options):
     (folder / "test_it.py").write_text(PRELUDE + source)
     support = str(Path(__file__).parents[1] / "support")
-    command = [sys.executable, "-m", "pytest", "-v", "--cluster=sim", "--splitbrain-store=store"]
-    done = subprocess.run(
-        [*command, *options],
-        cwd=folder,
-        env={**os.environ, "COLUMNS": "200", "PYTHONPATH": support},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    usual = ("-v", "--cluster=sim", "--splitbrain-store=store")
+    done = run_pytest_in(folder, *usual, *options, COLUMNS="200", PYTHONPATH=support)
     return done.stdout + done.stderr
 
 
