@@ -37,13 +37,13 @@ def agent_files() -> Mapping[str, bytes]:
     }
 
 
-def put_agent(host: Host, libraries: Mapping[str, bytes]) -> None:
-    """Install the agent, and the preloaded libraries that there are, on a node in one step."""
+def put_agent(host: Host, more: Mapping[str, bytes]) -> None:
+    """Install the agent on a node in one step, with more files: preloaded libraries, bytecode."""
     script = 'mkdir -p "$1" && exec tar -x -C "$1" -f -'
     # Each node is installed by its own thread. With the lock, only the first thread packs the
     # agent, and the others get the cached result.
     with _PACKING:
-        packed = archive((*libraries.items(), *crash_library().items()))
+        packed = archive((*more.items(), *crash_library().items()))
     host.run(("sh", "-c", script, "install", FOLDER), stdin=packed, timeout_s=_INSTALL_LIMIT_S)
 
 

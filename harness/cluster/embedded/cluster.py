@@ -34,6 +34,7 @@ from functools import partial
 from pathlib import Path
 from typing import override
 
+from splitbrain.cluster.agent_bytecode import agent_bytecode
 from splitbrain.cluster.agent_client import AgentChannel, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
 from splitbrain.cluster.embedded.clients import ClientsNetwork
@@ -566,7 +567,7 @@ class Embedded(SshCluster[_Running]):
         return self._require_running().clients if node == CLIENTS else self.host(node)
 
     def _install_agent(self, node: str) -> None:
-        put_agent(self.host(node), self._libraries)
+        put_agent(self.host(node), {**self._libraries, **agent_bytecode()})
         self._prepare(node)  # starts the watchdog, which heals the node if the controller is gone
 
     def _bring_back(self, node: str) -> None:

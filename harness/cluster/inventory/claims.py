@@ -44,6 +44,8 @@ class InventoryHost(LastingHost):
     records_files = True
     chosen_python: str | None = None
     """The path that the inventory names, or that the checks have found."""
+    python_version = ""
+    """The version that the checks have found, such as "3.11"."""
 
     @functools.cached_property
     def python(self) -> str:

@@ -27,6 +27,7 @@ from typing import NamedTuple
 import platformdirs
 
 from splitbrain.cluster.agent.tool import errors_as
+from splitbrain.cluster.agent_bytecode import agent_bytecode
 from splitbrain.cluster.agent_client import PRELOAD, put_agent
 from splitbrain.cluster.clock_libraries import clock_libraries
 from splitbrain.cluster.clocks import ENVIRONMENT
@@ -218,6 +219,7 @@ class Inventory(LastingCluster[InventoryRunning]):
         hosts = {node: self._open(node) for node in self._entries}
         for node, host in hosts.items():
             host.chosen_python = conditions[node].python
+            host.python_version = conditions[node].python_version
         running = InventoryRunning(hosts=hosts)
         self._running = running
 
@@ -426,8 +428,10 @@ class Inventory(LastingCluster[InventoryRunning]):
         withdraw(host, self._token)
 
     def _install_agent(self, node: str) -> None:
-        put_agent(self.host(node), self._libraries)
-        self._require_running().with_agent.add(node)
+        running = self._require_running()
+        host = running.hosts[node]
+        put_agent(host, {**self._libraries, **agent_bytecode(host.python_version)})
+        running.with_agent.add(node)
         self._prepare(node)
 
     def _clean(self, node: str) -> _CleanupOutcome:

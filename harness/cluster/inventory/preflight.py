@@ -124,6 +124,8 @@ class Condition:
     """Whether its libc is musl."""
     python: str | None = None
     """The path of its Python."""
+    python_version: str = ""
+    """Such as "3.11"."""
     shares_kernel: str | None = None
     """Why the host shares its kernel, and therefore its wall clock, such as "is a container". None
     if it has a kernel of its own."""
@@ -335,6 +337,7 @@ def _check_requirements(entry: NodeEntry, output: Mapping[str, str], condition: 
     install = "dnf install" if "dnf" in output else _APT_INSTALL
     path, _, version = output.get("python", "").partition(" ")
     condition.python = path or None
+    condition.python_version = version
     if not version:
         condition.add_problem(f"{entry.python or PYTHON} is missing", f"{install} python3")
     elif tuple(map(int, version.split("."))) < _LEAST_PYTHON_VERSION:
