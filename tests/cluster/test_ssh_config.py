@@ -5,6 +5,7 @@ import itertools
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -292,3 +293,13 @@ def test_included_host_ends_with_its_file(tmp_path, monkeypatch, has_ssh):
     config.write_text(f"Include {tmp_path}/more\nUser admin\nHost db1\n  HostName a.test # ours\n")
     settings = SshConfigFile(config).look_up("db1")
     assert (settings.user, settings.address, settings.port) == ("admin", "a.test", 22)
+
+
+def test_paramiko_imports_invoke_only_when_it_needs_it():
+    script = (
+        "import sys, splitbrain.cluster.ssh, paramiko\n"
+        "assert 'invoke' not in sys.modules\n"
+        "config = paramiko.SSHConfig.from_text('Match exec true\\n User matched')\n"
+        "assert config.lookup('any')['user'] == 'matched'\n"
+    )
+    subprocess.run((sys.executable, "-c", script), stdin=subprocess.DEVNULL, check=True)
