@@ -18,6 +18,7 @@ import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from splitbrain.cluster.agent_bytecode import agent_bytecode
 from splitbrain.cluster.agent_client import put_agent
 from splitbrain.cluster.inventory.hosts_file import HostList, NodeEntry
 from splitbrain.cluster.inventory.preflight import (
@@ -214,7 +215,8 @@ class Vagrant(VirtualCluster[_Running]):
 
     def _install_agent(self, node: str) -> None:
         """Install the agent, and set the clock."""
-        put_agent(self.host(node), {})
+        # Our own box is a Debian, and so likely to have the Python of a Debian that builds it.
+        put_agent(self.host(node), agent_bytecode() if self._fleet.choice.builds_box else {})
         self._prepare(node)
         self._sync(node)  # flushes the disk, so that the agent survives a power cut
 
