@@ -6,17 +6,21 @@ The tap (`network/message_tap.py`) is a process that runs for as long as there i
 from __future__ import annotations
 
 import contextlib
+import json
 import socket
 import time
+from collections.abc import Mapping
 from typing import Any
 
 from .. import background, daemon_records, paths, processes
 from ..layers import Layers
-from ..network import tap_device, tap_process, tap_routes
-from ..tool import RefusedError
+from ..network import tap_device, tap_routes
+from ..tool import RefusedError, errors_as, scale_by_pace
 
 INTENT = "messages"
 PROGRAM = paths.VOLATILE / "tap.json"
+_SOCKET = paths.VOLATILE / "tap.socket"
+_LIMIT_S = 10.0
 
 
 def reason(_request: dict[str, Any]) -> dict[str, Any]:
@@ -44,7 +48,7 @@ def add(request: dict[str, Any]) -> dict[str, Any]:
 
 def act(request: dict[str, Any]) -> dict[str, Any]:
     """Pass a request on to the tap, and return its answer."""
-    return tap_process.ask(request["action"], request["layer"], request.get("wanted"))
+    return _ask(request["action"], request["layer"], request.get("wanted"))
 
 
 COMMANDS = {
@@ -55,13 +59,29 @@ COMMANDS = {
 }
 
 
+def _ask(action: str, layer: str, wanted: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Have the tap carry out one of the actions of `tap_process._act`. Raises: RefusedError."""
+    with (
+        errors_as(RefusedError, "the tap does not answer", (OSError, ValueError)),
+        socket.socket(socket.AF_UNIX) as process,
+    ):
+        process.settimeout(scale_by_pace(_LIMIT_S))
+        process.connect(str(_SOCKET))
+        process.sendall(json.dumps([action, layer, wanted]).encode() + b"\n")
+        with process.makefile("rb") as lines:
+            answer: dict[str, Any] = json.loads(lines.readline())
+    return answer
+
+
 def _start_tap(address: str, names: dict[str, str]) -> None:
+    from ..network import tap_process  # noqa: PLC0415 - a seventh of the agent's start
+
     _stop_tap()  # an earlier one may have died
-    tap_process.SOCKET.unlink(missing_ok=True)
+    _SOCKET.unlink(missing_ok=True)
     outer, mtu = tap_routes.find_outer_device(address)
     device = tap_device.Device(mtu)
     with socket.socket(socket.AF_UNIX) as control:
-        control.bind(str(tap_process.SOCKET))
+        control.bind(str(_SOCKET))
         control.listen()
         background.start(
             PROGRAM,
@@ -74,7 +94,7 @@ def _start_tap(address: str, names: dict[str, str]) -> None:
 def _stop_tap() -> None:
     tap_routes.restore()
     with contextlib.suppress(RefusedError):
-        tap_process.ask("watch", "")  # it first passes on the packets that it has got
+        _ask("watch", "")  # it first passes on the packets that it has got
     background.stop(PROGRAM)
     tap_device.remove()
 
@@ -83,7 +103,7 @@ def _remove_ended(remaining_layers: dict[str, Any]) -> None:
     for layer, wanted in _LAYERS.all().items():
         if layer not in remaining_layers:
             with contextlib.suppress(RefusedError):  # it has died, and so holds nothing
-                tap_process.ask("remove", layer)
+                _ask("remove", layer)
             if wanted and wanted["kills"]:
                 _resume_daemons()
     if not remaining_layers:

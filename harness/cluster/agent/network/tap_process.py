@@ -10,29 +10,13 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from .. import daemon_records, paths, processes
-from ..tool import RefusedError, errors_as, scale_by_pace
+from .. import daemon_records, processes
 from . import listener
 from .message_tap import Tap
 from .tap_device import Device
 
-SOCKET = paths.VOLATILE / "tap.socket"
 _BATCH = 1000
 _LIMIT_S = 10.0
-
-
-def ask(action: str, layer: str, wanted: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Have the process carry out one of the actions of `_act`. Raises: RefusedError."""
-    with (
-        errors_as(RefusedError, "the tap does not answer", (OSError, ValueError)),
-        socket.socket(socket.AF_UNIX) as process,
-    ):
-        process.settimeout(scale_by_pace(_LIMIT_S))
-        process.connect(str(SOCKET))
-        process.sendall(json.dumps([action, layer, wanted]).encode() + b"\n")
-        with process.makefile("rb") as lines:
-            answer: dict[str, Any] = json.loads(lines.readline())
-    return answer
 
 
 def serve(device: Device, control: socket.socket, address: str, names: Mapping[str, str]) -> None:
