@@ -1,8 +1,6 @@
 """Without a workload, the logs and the daemons of a real server still decide."""
 
 import re
-import subprocess
-import sys
 import urllib.request
 from pathlib import Path
 
@@ -91,9 +89,8 @@ def test_a_crash_that_a_teardown_causes_with_a_driver_belongs_to_its_test(tmp_pa
     (tmp_path / "web.py").write_text(Path(__file__).read_text())
     imports = "import contextlib, pytest\nfrom web import Web, get\n"
     (tmp_path / "test_it.py").write_text(imports + HARMFUL_TEARDOWN)
-    command = [sys.executable, "-m", "pytest", "-v"]
-    output = subprocess.run(
-        command, cwd=tmp_path, capture_output=True, text=True, check=False
-    ).stdout
+    from forked_python import run_pytest_in  # the copy of this file cannot import it
+
+    output = run_pytest_in(tmp_path, "-v").stdout
     outcomes = re.findall(r"^test_it.py::test_(\w+ [A-Z]+)", output, re.MULTILINE)
     assert outcomes == ["culprit PASSED", "culprit ERROR", "next PASSED"], output

@@ -1,9 +1,9 @@
 """A suite in random order, whose tests each leave a mess after asserting that they find none."""
 
 import os
-import subprocess
-import sys
 from pathlib import Path
+
+from forked_python import run_pytest_in
 
 SUITE = '''
 import os, random, signal
@@ -70,11 +70,8 @@ def check_messy_suite(folder: Path, *options: str) -> None:
     """Run the suite, and assert that only the tests fail that are meant to, and as planned."""
     (folder / "test_mess.py").write_text(SUITE)
     order = os.urandom(4).hex()
-    argv = (sys.executable, "-m", "pytest", "-q", "-rf", "--splitbrain-store=store", *options)
-    environment = {**os.environ, "ORDER": order, "COLUMNS": "300"}
-    session = subprocess.run(
-        argv, cwd=folder, env=environment, capture_output=True, text=True, check=False
-    )
+    options = ("-q", "-rf", "--splitbrain-store=store", *options)
+    session = run_pytest_in(folder, *options, ORDER=order, COLUMNS="300")
     output = f"ORDER={order}\n{session.stdout}{session.stderr}"
     failures = [line for line in session.stdout.splitlines() if line.startswith("FAILED")]
     assert "3 failed, 2 passed" in session.stdout, output

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from forked_python import run_pytest_in
+
 from splitbrain.engine.store.sweep_file import list_sweeps
 
 SUPPORT = Path(__file__).parent
@@ -52,6 +54,14 @@ class Project:
             output = process.communicate()[0]
         print(output)
         assert process.returncode == exit_code
+        return output
+
+    def run_pytest(self, *options, exit_code):
+        """Like `run`, but cheaper: without a shell, a new interpreter, or plug-ins of others."""
+        done = run_pytest_in(self.folder, *options, **self.environment)
+        output = done.stdout + done.stderr
+        print(output)
+        assert done.returncode == exit_code
         return output
 
     def read_outcomes(self, test="test_it"):

@@ -45,7 +45,7 @@ def project(tmp_path):
 
 def sweep(project, selection, exit_code, **options):
     project.write(WITH_CLIENT.format(options=options))
-    return project.run(f"pytest '--splitbrain-sweep={selection}'", exit_code)
+    return project.run_pytest(f"--splitbrain-sweep={selection}", exit_code=exit_code)
 
 
 def find_line(word, output):

@@ -70,7 +70,7 @@ def test_it(cluster):
     call(cluster, "PUSH locks")
     call(cluster, "POP locks")
 """)
-    output = project.run("pytest", 1)
+    output = project.run_pytest(exit_code=1)
     assert project.read_outcomes() == {
         "request-lost@clients/n1/PUSH": Outcome.GAVE_UP,
         "request-lost@clients/n1/POP": Outcome.FAILED,
@@ -105,7 +105,7 @@ def test_it(splitbrain):
     with splitbrain.start(system=FragileShop, workload="none") as cluster:
         cluster.sleep(5)
 """)
-    output = project.run("pytest --splitbrain-sweep='reply-lost@worker/*'", 1)
+    output = project.run_pytest("--splitbrain-sweep=reply-lost@worker/*", exit_code=1)
     assert project.read_outcomes() == {
         "reply-lost@worker/store/COUNT.first": Outcome.SURVIVED,
         "reply-lost@worker/store/COUNT.second": Outcome.FAILED,
@@ -187,16 +187,17 @@ def test_silent(splitbrain):
         pass
 
 def test_simulated(splitbrain):
-    with splitbrain.start(system="raft", cluster="sim") as cluster:
+    with splitbrain.start(system="raft", cluster="sim", nodes=3) as cluster:
         cluster.wait_for_operations(50)
 """)
-    output = project.run("pytest --splitbrain-sweep", 1)
+    output = project.run_pytest("--splitbrain-sweep", exit_code=1)
     assert "3 failed" in output
     assert "sweeping test_fails" not in output
     assert "unknown: the test has no point to sweep" in output
     assert "not swept: a sweep needs embedded hosts or Vagrant, not sim" in output
 
-    output = project.run("pytest -k silent --splitbrain-sweep=reply-lost@clients/n1/PUSH", 1)
+    selection = "--splitbrain-sweep=reply-lost@clients/n1/PUSH"
+    output = project.run_pytest("-k", "silent", selection, exit_code=1)
     assert "unknown: reply-lost@clients/n1/PUSH was not reached" in output
 
 

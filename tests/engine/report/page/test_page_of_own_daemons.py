@@ -1,10 +1,9 @@
 """The page of a test shows what its own daemons were given, and when they wrote what."""
 
 import re
-import subprocess
-import sys
 
 import pytest
+from forked_python import run_pytest_in
 
 from splitbrain.analysis.node_time import LogLine, Span
 from splitbrain.analysis.undated_lines import date_by_growth
@@ -66,8 +65,7 @@ def test_added_times_keep_the_order_of_a_log():
 @pytest.mark.browser
 def test_a_reader_finds_the_cause_in_a_worker(browser, tmp_path):
     (tmp_path / "test_it.py").write_text(SUITE)
-    command = [sys.executable, "-m", "pytest", "--splitbrain-store=store"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    done = run_pytest_in(tmp_path, "--splitbrain-store=store")
     assert "1 failed" in done.stdout
     run = next(tmp_path.glob(f"store/*/*/{TESTS}")).parent
     assert "hunter2" not in (run / "facts.json").read_text()
