@@ -14,6 +14,8 @@ PATIENCE_S = 30
 QUIET = (
     *("--headless=new", "--no-sandbox", "--disable-gpu", "--no-first-run"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
+    # Even without a window, Chromium renders parts of its own interface as web pages.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
 )
 
 

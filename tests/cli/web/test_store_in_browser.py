@@ -20,7 +20,7 @@ pytestmark = pytest.mark.browser
 @pytest.fixture(scope="module")
 def store(tmp_path_factory) -> Path:
     folder = tmp_path_factory.mktemp("store")
-    for name in ("stale-read", "two-changes"):
+    for name in ("stale-read", "forgotten-vote"):
         plan = catalog.plan_of_bug(catalog.bug(name), seed=1, cluster="sim")
         execute(plan, store=folder, monitor=NullMonitor())
     return folder
@@ -47,7 +47,7 @@ def address(browser, store) -> str:
 
 def test_the_table_is_searched_sorted_and_compared(browser, address):
     browser.open(address, ready="document.querySelectorAll('#rows tr').length === 2")
-    browser.driver.find_element("id", "search").send_keys("two-changes")
+    browser.driver.find_element("id", "search").send_keys("forgotten-vote")
     browser.until("document.querySelectorAll('#rows tr').length === 1")
     browser.run("search('')")
     browser.until("document.querySelectorAll('#rows tr').length === 2")
