@@ -144,8 +144,8 @@ class ForeignHosts:
         return self.cluster.topology.addresses[node]
 
     def up(self) -> None:
+        self.cluster.dispense_with_leases()
         self.cluster.up()
-        self.cluster._running.end_leases()
         pair = KeyPair.generate()
         self.key.touch(mode=0o600)
         self.key.write_text(pair.private)

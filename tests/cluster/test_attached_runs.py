@@ -39,7 +39,7 @@ class WithLog(Kv):
         topology.control("n1").run(["sh", "-c", "echo 'panic: new' >>/opt/kv-1.log"])
         return "1"
 """
-SHORT = ("--time-limit", "6", "--interval", "2", "--concurrency", "4", "--json")
+SHORT = ("--time-limit", "6", "--interval", "2", "--concurrency", "4", "--rate", "50", "--json")
 
 
 @pytest.fixture(scope="module")

@@ -12,6 +12,7 @@ from splitbrain.runs.execute import execute
 pytestmark = pytest.mark.embedded
 
 SAFE = ("packets", "stop", "restart", "reboot", "stress", "disk", "dns", "power")
+RATE_HZ = 50.0
 
 
 KIND_OF_DISK = {"power": {"disk": "ext4"}}
@@ -37,6 +38,7 @@ def test_raft_is_valid_under_each_kind(tmp_path: Path, kind: str) -> None:
         nemeses=(kind,),
         node_count=3,
         time_limit_s=15.0,
+        rate_hz=RATE_HZ,
         seed=7,
         cluster_options=KIND_OF_DISK.get(kind, {}),
     )
@@ -53,6 +55,7 @@ def test_raft_is_valid_under_all_kinds_in_turns(tmp_path: Path) -> None:
         nemeses=("all",),
         node_count=5,
         time_limit_s=45.0,
+        rate_hz=RATE_HZ,
         seed=1,
     )
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
