@@ -7,6 +7,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from forked_python import run_module
 
 from splitbrain import catalog
 from splitbrain.core.errors import DaemonStartError, UsageError
@@ -97,8 +98,10 @@ def ending(program: subprocess.Popen[str]) -> tuple[int, str]:
 def test_many_runs_end_at_a_mistake_and_name_it_once(
     command: tuple[str, ...], words: tuple[str, ...], message: str
 ) -> None:
-    code, output = ending(started(*command, *words, "--workers", "1"))
-    assert code == 254, output
+    options = (*words, *SHORT, "--store", "store", "--workers", "1")
+    done = run_module("splitbrain", *command, *options, cwd=Path.cwd())
+    output = " ".join(f"{done.stdout} {done.stderr}".split())
+    assert done.returncode == 254, output
     assert output.count(message) == 1, output
     assert "harness" not in output
     assert "1 finding" not in output

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
 import pytest
+from forked_python import run_module
 
 from splitbrain import fault_lives
 from splitbrain.cluster.embedded import state
@@ -112,15 +113,20 @@ def run_session(folder: Path, place: Place, tests: list[str], *options: str) -> 
 
     plugins = ("--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin", "-p", "timeout")
     files = ("--splitbrain-store=store", "--junitxml=junit.xml", "--basetemp=tmp")
-    command = (sys.executable, "-m", "pytest", "-v", *plugins, *files, *place.options, *options)
-    environment = {**os.environ, "COLUMNS": "200"}
+    cases = (f"test_suite.py::test_{test}" for test in tests)
+    words = ("pytest", "-v", *plugins, *files, *place.options, *options, *cases)
+    variables = {"COLUMNS": "200"}
     if place is SIMULATED_SEPARATELY:
-        environment["SIMULATE_SEPARATELY"] = "1"
+        variables["SIMULATE_SEPARATELY"] = "1"
+    if place in (SIMULATED, SIMULATED_SEPARATELY):
+        forked = run_module(*words, cwd=folder, variables=variables)
+        return forked.returncode, forked.stdout + forked.stderr
+
     with (folder / "output").open("w") as output:
         session = subprocess.run(
-            (*command, *(f"test_suite.py::test_{test}" for test in tests)),
+            (sys.executable, "-m", *words),
             cwd=folder,
-            env=environment,
+            env=os.environ | variables,
             stdout=output,
             stderr=output,
             start_new_session=True,

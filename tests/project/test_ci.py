@@ -10,6 +10,7 @@ from pathlib import Path
 
 import case_summary
 import pytest
+from forked_python import run_module
 from recorded_results import Results
 
 from splitbrain.util.polling import wait_until
@@ -232,19 +233,25 @@ def test_no_cases(case): pass
 
 
 @pytest.mark.thorough
-def test_a_skip_that_is_not_listed_fails_in_ci(repository, tmp_path):
+def test_a_skip_that_is_not_listed_fails_in_ci(repository, tmp_path, monkeypatch):
     project = Checkout(tmp_path)
     project.write("test_some.py", SKIPS)
     project.write("test_file.py", "import pytest\npytest.importorskip('no_such_module')\n")
-    command = "python -m pytest --disable-plugin-autoload -p conftest"
-    variables = {
-        "PYTHONPATH": f"{repository}/tests:{repository}/tests/support",
-        "SPLITBRAIN_DATA": "mistyped",
-    }
-    project.run(command, **variables)
-    project.run(f"{command} test_some.py::test_listed", SPLITBRAIN_CI="1", **variables)
+    for name in ("SPLITBRAIN_CI", "SPLITBRAIN_CI_SKIPS"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("SPLITBRAIN_DATA", "mistyped")
+
+    def run_pytest(words, status=0, **variables):
+        command = f"pytest --disable-plugin-autoload -p conftest {words}"
+        variables["PYTHONPATH"] = f"{repository}/tests:{repository}/tests/support"
+        done = run_module(*command.split(), cwd=tmp_path, variables=variables)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    run_pytest("")
+    run_pytest("test_some.py::test_listed", SPLITBRAIN_CI="1")
     for workers in ("", "-p xdist -n 2"):
-        output = project.run(f"{command} {workers}", status=1, SPLITBRAIN_CI="1", **variables)
+        output = run_pytest(workers, status=1, SPLITBRAIN_CI="1")
         assert "FAILED test_some.py::test_probe: no FUSE" in output
         assert "FAILED test_file.py: could not import" in output
         assert output.count("FAILED") == 4

@@ -1,10 +1,7 @@
 """`--after-quick` runs what `--quick` leaves out or shortens."""
 
-import os
-import subprocess
-import sys
-
 import pytest
+from forked_python import run_module
 from scaling import is_scaled
 
 TESTS = """
@@ -32,14 +29,10 @@ def test_seeds(seed): pass
 )
 def test_only_shortened_tests_come_again(repository, tmp_path, option, totals):
     (tmp_path / "test_some.py").write_text(TESTS)
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "conftest", option],
-        cwd=tmp_path,
-        env=os.environ | {"PYTHONPATH": f"{repository}/tests:{repository}/tests/support"},
-        capture_output=True,
-        check=False,
-    )
-    assert f" {totals}, " in done.stdout.decode().splitlines()[-1], done.stdout
+    words = ("pytest", "--disable-plugin-autoload", "-p", "conftest", option)
+    path = f"{repository}/tests:{repository}/tests/support"
+    done = run_module(*words, cwd=tmp_path, variables={"PYTHONPATH": path})
+    assert f" {totals}, " in done.stdout.splitlines()[-1], done.stdout
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,8 @@
 """Markers alone choose the tests of `make test` and of CI."""
 
-import os
-import subprocess
-import sys
-
 import missing_driver
 import pytest
+from forked_python import run_pytest_in
 
 pytestmark = pytest.mark.thorough
 
@@ -53,16 +50,8 @@ MEMBERS = {
 """For each costly kind of test, the least number of cases in CI, by the start of their names."""
 
 
-def collect(folder, *words, **environment):
-    plugins = ("--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin", "-p", "timeout")
-    return subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "--collect-only", *plugins, *words],
-        cwd=folder,
-        env=os.environ | environment,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+def collect(folder, *words, **variables):
+    return run_pytest_in(folder, "-q", "--collect-only", "-p", "timeout", *words, **variables)
 
 
 def list_cases(done):

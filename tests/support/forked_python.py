@@ -1,8 +1,8 @@
 """Runs `python -m pytest` or `python -m splitbrain` in a fork of a process that has imported both.
 
 A new interpreter spends longer on its imports than most sessions spend on their tests. The fork is
-a process of its own, with its own folder, variables, streams and exit code. A test that is about
-what is imported, or when, or that sends signals, must use `subprocess` instead.
+a process of its own, with its own folder, variables, streams, process group and exit code. A test
+that is about what is imported, or when, must use `subprocess` instead.
 """
 
 import atexit
@@ -58,7 +58,13 @@ def run_module(
     environment = {**os.environ, **(variables or {})}
     if not IS_LINUX:  # on macOS, a fork is unsafe once some of the system's libraries are loaded
         return subprocess.run(
-            command, cwd=cwd, env=environment, input=typed, capture_output=True, text=True
+            command,
+            cwd=cwd,
+            env=environment,
+            input=typed,
+            capture_output=True,
+            text=True,
+            start_new_session=True,
         )
 
     with tempfile.TemporaryDirectory() as name:
@@ -104,6 +110,7 @@ def _serve() -> Path:
 
 def _perform_call(folder: Path) -> None:
     """Become what `python -m` would have been, and run the module."""
+    os.setsid()
     for number, (stream, mode) in enumerate([("stdin", "r"), ("stdout", "a"), ("stderr", "a")]):
         with (folder / stream).open(mode) as file:
             os.dup2(file.fileno(), number)
