@@ -8,9 +8,11 @@ from typing import NamedTuple
 import pytest
 from forked_python import run_pytest_in
 from installed_sources import AS_INSTALLED
+from scaling import scaled
 
 from splitbrain.core.verdict import Status
 from splitbrain.engine.report.suite import SuiteEntry
+from splitbrain.pytest_plugin.hypothesis import SETTINGS
 from splitbrain.pytest_plugin.recording import Recording
 
 pytestmark = pytest.mark.thorough
@@ -96,6 +98,14 @@ import pytest
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session):
     session.exitstatus = 1
+"""
+
+NUMBER_OF_EXAMPLES = """
+from hypothesis import settings
+
+from splitbrain.pytest_plugin import hypothesis as ours
+
+ours.SETTINGS = settings(ours.SETTINGS, max_examples={})
 """
 
 
@@ -202,5 +212,6 @@ def test_the_guide_on_hypothesis_passes(tmp_path, repository):
     guide = (repository / "docs/guides/hypothesis.md").read_text()
     (example,) = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)
     (tmp_path / "test_guide.py").write_text(example)
-    (tmp_path / "conftest.py").write_text(AS_INSTALLED)
+    examples = NUMBER_OF_EXAMPLES.format(scaled(SETTINGS.max_examples))
+    (tmp_path / "conftest.py").write_text(AS_INSTALLED + examples)
     assert "1 passed" in run_session(tmp_path, "-p", "hypothesispytest", "test_guide.py").output
