@@ -1,11 +1,13 @@
 """Each import contract is seen to fail once: a gate that never closes is none."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -106,17 +108,33 @@ def test_the_contracts_hold(tree: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@cache
+def _lint_broken(tree: Path, contract: str) -> subprocess.CompletedProcess[str]:
+    """Check one contract, with all of its forbidden imports added."""
+    lines = [(tree / "splitbrain" / file, line) for file, line in BROKEN[contract]]
+    sound = {file: file.read_text() for file, _ in lines}
+    try:
+        for file, line in lines:
+            file.write_text(f"{file.read_text()}\n\n{line}\n")
+        return _lint(tree, "--contract", contract)
+    finally:
+        for file, text in sound.items():
+            file.write_text(text)
+            os.utime(file, (0, 0))
+
+
 @pytest.mark.parametrize(("contract", "file", "line"), CASES)
 def test_a_forbidden_import_is_refused(tree: Path, contract: str, file: str, line: str) -> None:
-    broken = tree / "splitbrain" / file
-    sound = broken.read_text()
-    broken.write_text(f"{sound}\n\n{line}\n")
-    try:
-        done = _lint(tree, "--contract", contract)
-    finally:
-        broken.write_text(sound)
+    done = _lint_broken(tree, contract)
     assert done.returncode == 1, done.stdout
     assert "BROKEN" in done.stdout
+
+    importer = f"splitbrain/{file}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+    if contract == "no-circles":  # the linter names the package, and any import of the circle
+        complaint = rf"No cycles are allowed in {importer.rpartition('.')[0]}\. "
+    else:
+        complaint = rf"{importer} (->|\(\w+\) must not import) {line.rsplit(maxsplit=1)[-1]} "
+    assert re.search(complaint, " ".join(done.stdout.split())), done.stdout
 
 
 def test_a_new_package_must_be_given_a_ring(tree: Path) -> None:
