@@ -16,6 +16,13 @@ from distributed import Client
 DASK = Path(sys.executable).with_name("dask")
 SUPPORT = Path(__file__).parent
 QUIET = ("--host", "127.0.0.1", "--no-dashboard")
+CALM = {
+    "DASK_DISTRIBUTED__ADMIN__SYSTEM_MONITOR__INTERVAL": "5s",
+    "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "500ms",
+    "DASK_DISTRIBUTED__WORKER__MEMORY__MONITOR_INTERVAL": "5s",
+    "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
+}
+"""Otherwise each program measures itself up to a hundred times a second, also while it is idle."""
 
 
 @dataclass(slots=True)
@@ -45,7 +52,7 @@ class Programs:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
-                env={**os.environ, "PYTHONPATH": f"{modules}:{SUPPORT}"},
+                env={**os.environ, **CALM, "PYTHONPATH": f"{modules}:{SUPPORT}"},
                 start_new_session=True,
             )
         self.programs.append(program)

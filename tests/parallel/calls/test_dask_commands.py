@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from dask_programs import Programs, dask_programs
 from executor_functions import wait_until
+from forked_python import run_module
 
 pytestmark = pytest.mark.thorough
 
@@ -42,7 +43,7 @@ HISTORY = """\
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Programs]:
     with dask_programs(tmp_path_factory.mktemp("dask")) as programs:
-        programs.begin_worker("--nthreads", "2")
+        programs.begin_worker("--nthreads", "2", "--no-nanny")
         yield programs
 
 
@@ -57,6 +58,11 @@ def project(tmp_path: Path) -> Path:
 def splitbrain(words: str, project: Path) -> subprocess.CompletedProcess[str]:
     command = [PYTHON.with_name("splitbrain"), *shlex.split(words)]
     return subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=300)
+
+
+def splitbrain_alone(words: str, project: Path) -> subprocess.CompletedProcess[str]:
+    """Run a command that needs no workers."""
+    return run_module("splitbrain", *shlex.split(words), cwd=project)
 
 
 def reported(done: subprocess.CompletedProcess[str]) -> list[dict[str, Any]]:
@@ -74,7 +80,7 @@ def test_seeds_come_out_as_on_this_machine_and_failures_are_stored_here(
     words = (
         "run --cluster sim --nodes 3 --nemesis none --time-limit 1 --seed 5 --test-count 2 --json"
     )
-    there = splitbrain(f"{words} --checker own.py:Own --dask {cluster.address}", project)
+    there = splitbrain_alone(f"{words} --checker own.py:Own --dask {cluster.address}", project)
     here = splitbrain(f"{words} --checker own.py:Own --workers 1 --store here", project)
     assert (there.returncode, there.stderr) == (1, "")
     hashes = [
@@ -82,7 +88,9 @@ def test_seeds_come_out_as_on_this_machine_and_failures_are_stored_here(
     ]
     assert hashes[0] == hashes[1]
     assert len(hashes[0]) == 2
-    again = splitbrain(f"check {reported(there)[0]['path']} --checker own.py:Own --json", project)
+    again = splitbrain_alone(
+        f"check {reported(there)[0]['path']} --checker own.py:Own --json", project
+    )
     assert reported(again)[0]["checkers"]["own"]["verdict"] == "invalid"
 
 
@@ -114,7 +122,7 @@ def test_many_paths_are_judged_as_one_by_one(cluster: Programs, project: Path, w
     for number, read in enumerate(["1", "nil", "2", "1", "]"]):
         (project / "sub" / f"{number}.edn").write_text(HISTORY % read)
     words = f"check {' '.join(f'sub/{number}.edn' for number in range(6))} --minimize --json"
-    alone = splitbrain(words, project)
+    alone = splitbrain_alone(words, project)
     kept = {file.name: file.read_bytes() for file in (project / "sub").glob("*.minimal.*")}
     assert kept
     for name in kept:
