@@ -19,6 +19,10 @@ from splitbrain.releases.go_toolchain import find_go
 LISTING = re.compile(r"^```(?:python|go|js)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^splitbrain (new system kv|run .*|hunt .*)$", re.MULTILINE)
 SHORT = ["--time-limit", "14", "--interval", "4"]
+LIGHT = ["--nodes", "1", "--rate", "100"]
+"""Only n1 serves, so on one node every kill can lose writes."""
+DELETES = ["--rate", "100", "--parameter", "ops_per_key=8", "--parameter", "deletes=9"]
+"""Only later keys get deletes, so the keys have to change often."""
 CLIENTS = {"go": "./client", "node": "./client.js"}
 
 
@@ -50,12 +54,12 @@ def test_the_lost_write_of_the_tutorial_is_found_and_fixed(repository: Path, pla
     page = page_of(repository, "start/your-own-system.md")
     new, calm, hunt, kill, again = COMMAND.findall(page[: page.index("## 5.")])
     splitbrain(new)
-    splitbrain(calm, "--time-limit", "5")
+    splitbrain(calm, "--time-limit", "5", *DELETES)
     checkers = json.loads(splitbrain("show --json"))["checkers"]
     assert "search" in checkers["linearizable"]["stats"]["routes"]  # keys with deletes
-    narrow = ["--workload", "register", "--nemesis", "kill", "--nodes", "1", "--rate", "100"]
+    narrow = ["--workload", "register", "--nemesis", "kill", *LIGHT]
     splitbrain(hunt, *narrow, "--no-shrink", status=INVALID)
-    splitbrain(kill, *SHORT, status=INVALID)
+    splitbrain(kill, *SHORT, *LIGHT, status=INVALID)
     service = plain_project.folder / "kv_server.py"
     flawed, mended = LISTING.findall(page[page.index("## 4.") : page.index("## 5.")])
     assert flawed in service.read_text()
@@ -124,7 +128,6 @@ def test_a_client_in_another_language_works_as_printed(
         """)
     )
     options = ["--nodes", "1", "--nemesis", "none", "--time-limit", "6", "--concurrency", "4"]
-    options += ["--parameter", "ops_per_key=8", "--parameter", "deletes=9"]  # of later keys only
-    assert run_command(["run", "--system", "mine.py", *options]) == VALID
+    assert run_command(["run", "--system", "mine.py", *options, *DELETES]) == VALID
     history = show_path(folder / "store/latest").evidence.history
     assert any(one.f == "delete" and one.took_effect for one in history)

@@ -37,7 +37,8 @@ def test_a_hunt_finds_the_stalled_holder_and_both_fixes_pass(example):
 @pytest.mark.wheel
 @pytest.mark.embedded
 def test_redis_py_survives_cancelled_requests(example):
-    example("snippets").run(*RUN, "--system", "cancelled.py", "--nemesis", "cancel")
+    options = ("--system", "cancelled.py", "--nemesis", "cancel", "--rate", "200")
+    example("snippets").run(*RUN, *options)
 
 
 @pytest.mark.slow("CI has these steps with other systems, and a valid run of PostgreSQL")

@@ -84,6 +84,7 @@ def test_member_comes_back_although_the_answers_to_its_changes_are_lost(
         schedule=Schedule((removed,)),
         node_count=3,
         time_limit_s=15.0,
+        rate_hz=20.0,
     )
     result = execute(plan, store=tmp_path, monitor=NullMonitor())
     assert lost == ["remove", "add"]
