@@ -38,11 +38,12 @@ print(round((email.utils.parsedate_to_datetime(shown).timestamp() - time.time())
 """
 
 
-def fault(kind: str, node: str, at_s: float, duration_s: float, **params: object) -> object:
+def fault(kind: str, node: str, start: float | str, duration_s: float, **params: object) -> object:
+    """start: a time, or the fault whose healing it waits for."""
     return {
         "id": f"{kind}-{node}",
         "kind": kind,
-        "start": {"at_s": at_s},
+        "start": {"after": start, "healed": True} if isinstance(start, str) else {"at_s": start},
         "duration_s": duration_s,
         "target": [node],
         "params": params,
@@ -162,21 +163,13 @@ def test_every_fault_once(etcd):
         fault("clock", "etcd-0", 0.5, 2, offset_s=3600),
         fault("packets", "etcd-1", 1, 2, shape="delay", delay_ms=20),
         fault("dns", "etcd-2", 3, 1, shape="wrong-address"),
-        fault("pause", "etcd-2", 5, 1),
-        fault("partition", "etcd-1", 7, 3),
-        fault("kill", "etcd-0", 12, 2),
-        fault("pod-delete", "etcd-1", 20, 1),
-        fault("pod-evict", "etcd-2", 28, 1),
+        fault("pause", "etcd-2", "dns-etcd-2", 1),
+        fault("partition", "etcd-1", "pause-etcd-2", 3),
+        fault("kill", "etcd-0", "partition-etcd-1", 2),
+        fault("pod-delete", "etcd-1", "kill-etcd-0", 1),
+        fault("pod-evict", "etcd-2", "pod-delete-etcd-1", 1),
     )
-    words = ("--time-limit=50", "--rate=40", *faults)
-    result = etcd.test(*words, status=None)
-    assert result["verdict"] != "invalid", result
-    assert not result.get("failure"), result
-    assert not result.get("error"), result
-    if result["verdict"] == "unknown" or proved_kinds(result) != sorted(KINDS):  # a busy machine
-        etcd.delete()
-        etcd.create()
-        result = etcd.test(*words)
+    result = etcd.test("--time-limit=45", "--rate=40", *faults)
     assert proved_kinds(result) == sorted(KINDS), faults_of(result)
     assert etcd.left() == set()
     for node in ("etcd-0", "etcd-1", "etcd-2"):  # of the container that ended, and of the next
