@@ -49,6 +49,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     Database,
     LevelsBySetting,
 )
+from splitbrain.system_under_test.databases.shared.java import QUICK_START
 from splitbrain.system_under_test.databases.shared.versions import find_version, parse_series
 from splitbrain.util.polling import wait_until
 
@@ -220,8 +221,7 @@ class Cassandra(Database):
             "-Xms64m",  # Cassandra locks the initial heap in memory, whether or not it is used
             f"-Xmx{self.heap_mb}m",
             "-Xss512k",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
+            *QUICK_START,
             f"-Dcassandra.config=file://{self.config}/cassandra.yaml",
             f"-Dcassandra.storagedir={self.data}",
             f"-Dlogback.configurationFile={self.config}/logback.xml",
@@ -381,7 +381,7 @@ class Cassandra(Database):
     @property
     def admin_commands(self) -> Mapping[str, Command]:  # type: ignore[override]
         def nodetool(command: str, topology: Topology, node: str) -> object:
-            java = (self._java(), "-XX:TieredStopAtLevel=1", "-cp", f"{self._jar().parent}/*")
+            java = (self._java(), *QUICK_START, "-cp", f"{self._jar().parent}/*")
             modules = () if self._is_before_4() else _module_options()
             argv = (*java, *modules, "org.apache.cassandra.tools.NodeTool", command, KEYSPACE)
             return topology.host(node).run(argv).stdout.decode(errors="replace")

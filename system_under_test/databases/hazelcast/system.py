@@ -40,6 +40,7 @@ from splitbrain.system_under_test.databases.hazelcast.client import (
     MemberClient,
     Sets,
 )
+from splitbrain.system_under_test.databases.shared.java import QUICK_START
 
 CP_FUNCTIONS = frozenset({"read", "write", "cas", "acquire", "release"})
 CP_MEMBERS = "rest/cp-subsystem/members"
@@ -168,8 +169,7 @@ class Hazelcast(System):
         argv = (
             "/usr/bin/java",
             f"-Xmx{self.heap_mb}m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
+            *QUICK_START,
             f"-Dhazelcast.config={self.config}/hazelcast.yaml",
             "-cp",
             str(self._jar()),

@@ -63,6 +63,7 @@ from splitbrain.system_under_test.databases.shared.database import (
     Database,
     LevelsBySetting,
 )
+from splitbrain.system_under_test.databases.shared.java import QUICK_START
 from splitbrain.system_under_test.databases.shared.versions import parse_series
 from splitbrain.util.polling import wait_until
 
@@ -225,8 +226,7 @@ class Kafka(Database):
         return (
             "/usr/bin/java",
             f"-Xmx{self.heap_mb}m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
+            *QUICK_START,
             f"-Dlog4j2.configurationFile={self.config}/log4j2.properties",
             "-cp",
             f"{self._jar().parent}/*",

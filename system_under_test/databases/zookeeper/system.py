@@ -25,6 +25,7 @@ from splitbrain.core.value import Value
 from splitbrain.releases.maven import MavenProject
 from splitbrain.system_under_test.client.every_node import ask_every_node, silent
 from splitbrain.system_under_test.databases.shared.database import Database, LevelsBySetting
+from splitbrain.system_under_test.databases.shared.java import QUICK_START
 from splitbrain.system_under_test.databases.shared.versions import (
     find_version,
     parse_series,
@@ -159,8 +160,7 @@ class ZooKeeper(Database):
         argv = (
             "/usr/bin/java",
             f"-Xmx{self.heap_mb}m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
+            *QUICK_START,
             "-Dzookeeper.jmx.log4j.disable=true",
             "-cp",
             ":".join([self.config, *self._jars()]),
