@@ -37,7 +37,10 @@ VARIANTS = {"quorum-register", "causal-chains", "long-fork", "monotonic"}
 QUICK_TO_START = {"raft", "store", "actors", "etcd", "nats"}
 TRANSACTIONS = ("list-append", "bank")
 """The workloads with which each isolation level runs."""
-NODES = {"postgres": 2, "patroni": 3}
+NODES = {
+    **dict.fromkeys(("postgres", "rabbitmq"), 2),
+    **dict.fromkeys(("etcd", "nats", "patroni", "redis", "zookeeper"), 3),
+}
 """Fewer nodes start sooner, and are enough without faults."""
 
 DEPLOYED = [name for name in missing_driver.SYSTEMS if not name.endswith("-protocol")]
