@@ -273,6 +273,13 @@ def test_a_lower_token_is_allowed_if_its_reply_was_delayed_beyond_its_lease():
         assert lease.explains_lower_token(first, second) is (begin == 0 and token != 7)
 
 
+@pytest.mark.parametrize(("begin", "is_explained"), [(1999, True), (2001, False)])
+def test_a_changed_clock_explains_a_lower_token_only_of_a_concurrent_acquire(begin, is_explained):
+    lease = Lease(needs_tokens=True, declared_s=1, clock_faults=[(0, 4000 * MS)])
+    first, second = at(1000, 2000, "acquire", None, 7), at(begin, 3000, "acquire", None, 6)
+    assert lease.explains_lower_token(first, second) is is_explained
+
+
 @pytest.mark.parametrize(("end", "is_early"), [(1809, True), (1810, False)])
 def test_an_item_must_last_for_nine_tenths_of_its_lease(end, is_early):
     rows = [at(10, 11, "lease", [7, False], 2), at(1000, end, "leased", None, [])]

@@ -290,3 +290,19 @@ def test_a_proved_outage_is_reported_before_a_longer_one_that_has_an_excuse():
 
     faults = [fault("kill", 1, 13), KILL]
     assert "kill-20" in judged(faults, outcome).anomalies[0].explanation
+
+
+@pytest.mark.parametrize(("served_until_s", "is_accused"), [(BEGIN + BOUND, True), (END, False)])
+def test_an_isolated_node_ends_an_outage_only_if_clients_stay_with_it(served_until_s, is_accused):
+    def outcome(at, f, node):
+        is_served_by_n1 = node == "n2" and at < served_until_s
+        return None if node == "n1" else "ok" if is_served_by_n1 else stands_still(at, f, node)
+
+    evidence = run_of([cut(around("n1"))], outcome)
+    history = History.of(
+        replace(one, node="n1") if one.took_effect and one.start_ns < ns(END) else one
+        for one in evidence.history
+    )
+    verdict = Recovery().check(replace(evidence, history=history))
+    assert [anomaly.name for anomaly in verdict.anomalies] == ["no-failover"] * is_accused
+    assert not verdict.valid

@@ -512,3 +512,9 @@ def test_a_refusal_is_explained_by_an_unseen_write_only_if_nothing_else_explains
     spared = check(*twice, unseen, refused, operation(4, "write", 7, 8, 2))
     assert (needed.valid, spared.valid) == (True, True)
     assert ["unseen" in str(verdict.stats) for verdict in (needed, spared)] == [False, True]
+
+
+def test_a_write_of_unknown_outcome_may_take_effect_even_if_marked_as_not_applied():
+    earlier = [operation(0, "write", 0, 1, argument=5), operation(1, "write", 2, 3, argument=6)]
+    again = operation(2, "write", 4, 5, argument=5, outcome=Outcome.INFO, applied=False)
+    assert check(*earlier, again, operation(3, "read", 6, 7, result=5)).valid

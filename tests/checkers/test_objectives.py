@@ -336,3 +336,9 @@ def test_a_replay_only_warns_of_a_small_sample():
     )
     of_0_10 = {**plan_to_value(plan), "doubts_small_samples": True}
     assert simulate(plan_from_value(of_0_10)).verdicts["availability"].status is Status.VALID
+
+
+def test_an_outage_is_proved_by_its_own_requests():
+    (anomaly,) = check(STALLED, {"max_outage_s": 2}).anomalies
+    assert anomaly.timing.samples == 4  # with the success that ends it
+    assert {operation.start_ns for operation in anomaly.operations} == {ns(4.5), ns(7)}

@@ -610,3 +610,14 @@ def test_field_of_wrong_type_is_reported(event, fields):
             assert fits or reported.startswith(f"its {event} record has the {name} ")
         without = complaint_about({key: v for key, v in fine.items() if key != name})
         assert (without is None) == (name in ("by", "members"))
+
+
+def test_a_mismatch_that_a_restarted_node_restates_counts_once():
+    traces = load("log-mismatch")
+    appends = [record for record in traces["n2"].records if record["event"] == "append"]
+    hashes = [digest for record in appends for digest in record["hashes"]]
+    log = {"last_index": 4, "last_term": 1, "hash": hashes[-1]}
+    boot = repeated(traces["n2"].records[0], boot="again", term=1, vote="n1", **log)
+    restated = repeated(appends[0], boot="again", seq=1, terms=[1] * 4, hashes=hashes)
+    restarted = Trace(node="n2", records=(*traces["n2"].records, boot, restated))
+    assert check(traces | {"n2": restarted}).anomalies == check(traces).anomalies
