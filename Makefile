@@ -244,7 +244,9 @@ SIDE_BY_SIDE := $(MAKE) --no-print-directory --keep-going -j3 $(if $(filter outp
 # --quick, --after-quick or nothing.
 QUICK ?=
 # More than there are cores, since many tests wait. Each worker collects all tests, hence the limit.
-WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 7 ? cores + 1 : 8)))
+# The quick tests do not wait.
+WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); \
+    echo $$((cores < 8 ? cores + $(if $(filter --quick,$(QUICK)),0,1) : 8)))
 
 check: install
 	@$(SIDE_BY_SIDE) QUICK=--quick test-without-hosts lint
@@ -281,9 +283,9 @@ files_with = $$(grep -rlE --include='test_*.py' 'mark\.$(1)' tests)
 test-smoke: install
 	$(ON_HOSTS) -m 'smoke and not slow' $(QUICK) $(call files_with,smoke)
 
-# Runs on hosts mostly wait, so there are more workers than cores.
+# Cases that share a cluster stay with one worker. Such groups go first, so that none ends alone.
 test-hosts: install
-	$(ON_HOSTS) -p xdist -n $(WORKERS) --dist loadgroup --no-loadscope-reorder $(QUICK) \
+	$(ON_HOSTS) -p xdist -n $(WORKERS) --dist loadgroup $(QUICK) \
 	    -p no:cacheprovider -m '$(NEEDS_HOSTS) and not slow and not alone' -k '$(ONLY)' tests
 
 test-alone: install

@@ -16,6 +16,5 @@ git ls-files -z --cached --others --exclude-standard |
 cd "$top/splitbrain"
 git reset --quiet
 
-# `nice` lets the hosts go first that CI runs beside this.
-nice make --no-print-directory test-without-hosts QUICK=--quick PYTHON=$python
+make --no-print-directory test-without-hosts QUICK=--quick PYTHON=$python
 .venv/bin/splitbrain run --cluster embedded --seed 1 --time-limit 10 --nemesis partition,kill,clock
