@@ -2,11 +2,10 @@
 
 import re
 import shlex
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+from forked_python import run_pytest_in
 from output_samples import read_samples, require_sample
 
 from splitbrain.cli.main import run_command
@@ -18,9 +17,7 @@ def read_cases(repository: Path) -> list[str]:
 
 
 def run_pytest(folder: Path, *options: str) -> str:
-    plugin = ("--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin")
-    argv = [sys.executable, "-m", "pytest", "-q", *plugin, *options]
-    return subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False).stdout
+    return run_pytest_in(folder, "-q", *options).stdout
 
 
 def test_the_readme_keeps_its_limit(repository: Path):

@@ -3,10 +3,10 @@
 import contextlib
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+from forked_python import run_module
 from starlette.testclient import TestClient
 
 from splitbrain.cli.web.server import StoreServer
@@ -21,8 +21,7 @@ COMMITTED = "--consistency-models read-committed --availability total"
 
 
 def splitbrain(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "splitbrain", *words]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    return run_module("splitbrain", *words, cwd=folder)
 
 
 def maelstrom(folder: Path, node: str, options: str) -> subprocess.CompletedProcess[str]:
