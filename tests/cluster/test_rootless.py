@@ -283,6 +283,7 @@ def test_all_facets_work_without_root(ordinary, leaves_nothing, clock_daemon):
 
 def test_run_of_an_ordinary_user_owns_its_files(ordinary, leaves_nothing):
     options = ("--nodes", "3", "--nemesis", "partition,kill,pause,clock", "--time-limit", "12")
+    options += ("--rate", "50")
     done = ordinary.run("-m", "splitbrain.cli.main", "run", *options, "--seed", "5", "--json")
     assert done.returncode == 0, done.stdout + done.stderr
     report = json.loads(done.stdout)

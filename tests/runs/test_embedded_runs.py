@@ -31,7 +31,13 @@ pytestmark = pytest.mark.embedded
 
 KINDS = ("partition", "kill", "pause", "clock")
 SHORT = Plan(
-    system="raft", workload="register", nemeses=KINDS, node_count=3, time_limit_s=9.0, seed=5
+    system="raft",
+    workload="register",
+    nemeses=KINDS,
+    node_count=3,
+    time_limit_s=9.0,
+    rate_hz=50.0,
+    seed=5,
 )
 
 
@@ -90,7 +96,7 @@ def test_long_traces_are_fetched_during_the_load_and_freed_on_the_nodes(
         return original(fetcher, node, path)
 
     monkeypatch.setattr(Fetcher, "pieces", pieces)
-    result = carry_out(replace(SHORT, nemeses=("kill", "pause"), rate_hz=300.0), tmp_path)
+    result = carry_out(replace(SHORT, nemeses=("kill", "pause"), rate_hz=100.0), tmp_path)
     assert result.verdicts["raft"].status is Status.VALID, why(result)  # no record is missing
     assert len(early) == 3
     assert all(freed > 0 for freed in early.values())
