@@ -2,11 +2,10 @@
 
 import html
 import re
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
+from forked_python import run_pytest_in
 
 from splitbrain.core.evidence import Log
 from splitbrain.engine.report.page.document import page, write_page
@@ -59,9 +58,7 @@ def session(tmp_path_factory):
     """pytest's output, and the directory of each test's run by the test's name."""
     folder = tmp_path_factory.mktemp("suite")
     (folder / "test_it.py").write_text(SUITE)
-    command = [sys.executable, "-m", "pytest", "--cluster=sim", "--splitbrain-store=store"]
-    command += ["--disable-plugin-autoload", "-p", "splitbrain.pytest_plugin"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    done = run_pytest_in(folder, "--cluster=sim", "--splitbrain-store=store")
     runs = [file.parent for file in folder.glob(f"store/*/*/{TESTS}")]
     return done.stdout, {test.id.split("::")[1]: run for run in runs for test in read_tests(run)}
 
