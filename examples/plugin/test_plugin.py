@@ -10,8 +10,9 @@ def run_with_deaf(splitbrain, target):
         cluster="sim",
         schedule=Schedule((fault,)),
         checkers=["write-outage"],
+        nodes=3,
         time_limit=15,
-        rate=50,
+        rate=20,
     )
 
 
