@@ -124,6 +124,8 @@ class _ExitError(RefusedError):
 
 def _await_ready(request: dict[str, Any]) -> dict[str, Any]:
     deadline = time.monotonic() + _READY_WAIT_S
+    # A daemon that takes long, such as a JVM, gains more from the processor than from a quick look.
+    poll_s = min(max(_POLL_S, request["waited_s"] / 30), 10 * _POLL_S)
     for spec in request["daemons"]:
         log_offset = record(spec["name"]).get("log_offset", 0)
         check_began_s = time.monotonic()
@@ -138,7 +140,7 @@ def _await_ready(request: dict[str, Any]) -> dict[str, Any]:
             # A start script may have called exec since, which can undo a clock fault.
             clock.follow()
             # Sleep five times as long as the check took, to leave a slow processor to the daemon.
-            time.sleep(max(_POLL_S, 5 * (time.monotonic() - check_began_s)))
+            time.sleep(max(poll_s, 5 * (time.monotonic() - check_began_s)))
             check_began_s = time.monotonic()
     return {"lacks": None}
 
