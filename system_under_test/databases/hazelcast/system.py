@@ -40,7 +40,6 @@ from splitbrain.system_under_test.databases.hazelcast.client import (
     MemberClient,
     Sets,
 )
-from splitbrain.system_under_test.databases.shared.java import QUICK_START
 
 CP_FUNCTIONS = frozenset({"read", "write", "cas", "acquire", "release"})
 CP_MEMBERS = "rest/cp-subsystem/members"
@@ -169,7 +168,8 @@ class Hazelcast(System):
         argv = (
             "/usr/bin/java",
             f"-Xmx{self.heap_mb}m",
-            *QUICK_START,
+            "-XX:+UseSerialGC",
+            "-XX:TieredStopAtLevel=1",
             f"-Dhazelcast.config={self.config}/hazelcast.yaml",
             "-cp",
             str(self._jar()),
