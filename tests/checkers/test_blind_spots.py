@@ -99,6 +99,7 @@ APART = [["w", 1, 5], ["r", 2, None]]
         (WRITES, []),
         (WRITES, [op("read", "a")]),
         (WRITES + [op("read", "a")] * 20, [op("read", "c", result=1)]),
+        (WRITES + [op("read", "a")] * 21, [op("read", "c", result=1)]),
         ([op("txn", argument=APART, result=APART)] * 20, []),
     ],
 )

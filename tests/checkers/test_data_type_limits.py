@@ -545,3 +545,15 @@ def test_a_parameter_that_was_read_from_json_means_the_same(checker, parameter, 
         checker(**{parameter: it}).check(evidence) for it in json.loads(json.dumps(choices))
     ] == verdicts
     assert len({*map(str, verdicts)}) == len({*choices} - {None})
+
+
+def test_a_release_by_a_client_without_the_lock_does_not_make_it_a_holder():
+    rows = [
+        at(10, 15, "acquire", key="k"),
+        at(20, 21, "release", key="k", applied=False),
+        at(3000, 3001, "acquire", key="k"),
+        at(5000, 5001, "release", key="k", process=3000),
+        at(5002, 5003, "release", key="k", process=10),
+    ]
+    verdict = Mutex(level="lease", lease_s=2).check(evidence_of(rows))
+    assert (verdict.valid, verdict.stats["expired"]) == (True, 1)

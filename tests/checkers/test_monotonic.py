@@ -310,3 +310,8 @@ def test_versions_order_the_numbers_of_one_key() -> None:
         low = at(1, 2, "read", 1, key=other_key, version=other_version)
         is_earlier = None not in (version, other_version) and version < other_version
         assert judge(Monotonic(), high, low).valid != (key == other_key and is_earlier)
+
+
+@pytest.mark.parametrize(("seen", "is_valid"), [(5, False), (6, True), (7, True)])
+def test_a_read_must_not_be_below_an_earlier_timestamp(seen: int, is_valid: bool) -> None:
+    assert judge(Monotonic(), at(0, 1, "generate", 6), at(2, 3, "read", seen)).valid is is_valid

@@ -204,3 +204,8 @@ def search_alone(seed):
 @pytest.mark.thorough
 def test_search_agrees_with_brute_force():
     assert {search_alone(seed) for seed in range(250)} == {True, False, None}
+
+
+def test_versions_determine_the_order_of_many_writes():
+    verdict = check(sessions(", ".join(f"w x {n}@{n}" for n in range(1, 200)) + " \n r x 7@7"))
+    assert verdict.stats["route"] == "a guess by versions"

@@ -200,3 +200,16 @@ def test_realtime_levels_need_times():
 def test_unknown_level_is_rejected():
     with pytest.raises(UsageError, match="did you mean serializable"):
         ListAppend("serialisable")
+
+
+@pytest.mark.parametrize("keys", ["xyz", "yzx", "zxy"])
+def test_an_unseen_append_follows_the_last_version_of_any_key(keys):
+    shared, missed, seen = keys
+    history = together(
+        txn(*(("r", key, []) for key in "xyz")),  # numbers the keys
+        txn(("append", shared, 1), ("append", missed, 1)),
+        txn(("append", shared, 2), ("append", seen, 1)),
+        txn(("r", shared, [1])),
+        txn(("r", seen, [1]), ("r", missed, [])),
+    )
+    assert "G-monotonic" in [anomaly.name for anomaly in judge(history).anomalies]

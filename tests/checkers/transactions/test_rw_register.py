@@ -16,6 +16,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 from brute_force import as_registers, micro_of, possible, random_history, register_levels_that_hold
 from histories import changed, disguised, merged, one_by_one, together, txn
 
+from splitbrain.checkers.registers.causal_order import program_order
 from splitbrain.checkers.transactions.levels import DECIDED_BY_READS, REGISTER_LEVELS
 from splitbrain.checkers.transactions.registers import Registers
 from splitbrain.checkers.transactions.rw_register import RwRegister
@@ -287,3 +288,17 @@ def test_read_committed_of_adya_matches_its_definition():
             assert adya(history).status is (Status.VALID if holds else Status.INVALID), seed
             seen.add(holds)
     assert seen == {True, False}
+
+
+@pytest.mark.parametrize("order", [*permutations(range(4))][::5])
+@pytest.mark.parametrize(("seen", "is_causal"), [(None, False), (1, False), (2, True)])
+def test_a_stale_read_is_found_without_clocks_in_any_order(monkeypatch, order, seen, is_causal):
+    monkeypatch.setattr(program_order, "WIDE", 0)
+    chain = [
+        txn(("w", "x", 1), ("w", "z", 1)),
+        txn(("r", "z", 1), ("w", "x", 2)),
+        txn(("r", "x", 2), ("w", "y", 1)),
+        txn(("r", "y", 1), ("r", "x", seen)),
+    ]
+    verdict = judge(together(*(chain[at] for at in order)), "causal")
+    assert verdict.status is (Status.VALID if is_causal else Status.INVALID)
