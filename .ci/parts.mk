@@ -6,7 +6,8 @@ MAKEFLAGS += --no-print-directory
 # What later parts would otherwise install while another one runs.
 ci-packages: test-packages
 
-ci-lint: lint lint-scripts site
+# The site comes first, since it installs packages into the environment that later parts use.
+ci-lint: site lint lint-scripts
 
 # The parts with virtual machines find the box in the cache.
 ci-box: install
