@@ -26,6 +26,10 @@ class Hit:
     """When it has struck, by `time.monotonic_ns`."""
     nodes: Sequence[str] = ()
     """The nodes whose daemons may get a connection error from it."""
+    is_at_node: bool = False
+    """Whether it has killed a node, or has broken a connection that a node had opened."""
+    has_reply_since: bool = False
+    """Whether a node has answered the test since, as far as is known when this is asked."""
 
 
 class Probe:
@@ -93,6 +97,9 @@ class Survey:
     trials: Sequence[Trial]
     """In the order in which they should be tried."""
     not_swept: Sequence[str] = field(default_factory=list)
+    gaps: Mapping[str, str] = field(default_factory=dict)
+    """What the record has missed of the test itself, so that the sweep cannot be valid. Each is
+    one line that says what to do, under a name that stays the same, such as "n1/io_uring"."""
 
 
 class Bench(Protocol):

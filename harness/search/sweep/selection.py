@@ -77,4 +77,4 @@ class Selection:
                 if all(known.name != point.name for known in points):
                     points.append(point)
                 trials.append(Trial(fault=fault, point=point.name))
-        return Survey(points, trials, not_swept)
+        return Survey(points, trials, not_swept, survey.gaps)
