@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -83,6 +84,16 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
         ahead_ns, error_ns = self._compare_clock(node)
         message = _read_message(caught["message"], ahead_ns, error_ns)
         return Hit(message=message, struck_ns=caught["struck_ns"] - ahead_ns)
+
+    def has_replied_since(self, since_ns: int) -> bool:
+        def has_replied(node: str) -> bool:
+            with suppress(RemoteError):  # the node is down
+                if replied_ns := self._act(node, "last-reply", _WATCH)["replied_ns"]:
+                    ahead_ns, error_ns = self._compare_clock(node)
+                    return bool(replied_ns - ahead_ns - error_ns > since_ns)
+            return False
+
+        return any(on_nodes(self._layers.targets(_WATCH), has_replied).values())
 
     def _apply(self, node: str, layer: str) -> Value:
         names: dict[str, Value] = {address: name for name, address in self._addresses.items()}

@@ -616,6 +616,9 @@ class Taps(_Layered, Protocol):
     def strike(self, layer: str, node: str) -> Hit:
         """Drop the message that a node has caught, and reset its connection."""
 
+    def has_replied_since(self, since_ns: int) -> bool:
+        """Return whether a node is known to have sent the clients data since a `Hit.struck_ns`."""
+
 
 class Cancels(_Layered, Protocol):
     """Requests that the run's clients give up before the reply."""

@@ -136,7 +136,7 @@ class EndRecording(msgspec.Struct, frozen=True, tag="end-recording"):
 
 
 class AskHit(msgspec.Struct, frozen=True, tag="ask-hit"):
-    """Ask what a fault at a message has hit so far. The answer is a `Hit`, or None."""
+    """Ask what a fault at a message has hit so far. The answer is a `HitSoFar`, or None."""
 
     fault: str
     disarms: bool = False

@@ -167,3 +167,10 @@ class Hit(msgspec.Struct, frozen=True, kw_only=True):
     """When the message was caught, on the clock of `Message.at_ns`."""
     killed: str | None = None
     """The node whose daemons were killed."""
+
+
+class HitSoFar(Hit, frozen=True, kw_only=True):
+    """A hit, and what has followed it by the time that the test asks."""
+
+    has_reply_since: bool = False
+    """Whether a node is known to have sent the clients data since, on any connection."""

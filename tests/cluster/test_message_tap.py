@@ -83,6 +83,22 @@ def test_nothing_gets_out_of_a_node_that_is_to_be_killed() -> None:
     assert {port for port, _ in list_resets(wire)} == {1, 2, 7000}
 
 
+def test_only_new_data_that_gets_out_to_the_clients_is_their_last_reply() -> None:
+    wire = Wire()
+    test, worker = Link(wire, "clients", 1), Link(wire, "worker", 2)
+    test.send(b"GET a")
+    worker.send(b"one", is_reply=True)
+    assert wire.tap.replied_ns is None
+    first = test.send(b"one", is_reply=True)
+    replied_ns = wire.now_ns
+
+    wire.arm("clients/server/any", is_reply=True)
+    test.send(b"GET b")
+    wire.tap.handle(first)
+    test.send(b"lost", is_reply=True)
+    assert wire.tap.replied_ns == replied_ns
+
+
 def test_a_reset_has_valid_checksums() -> None:
     wire = Wire()
     wire.arm("worker/server/any", is_reply=False)

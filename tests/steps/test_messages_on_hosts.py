@@ -159,6 +159,13 @@ def test_recorded_names_find_the_messages_of_any_driver(start_shop):
             with cluster.message(name, wait=False):
                 assert act() == outcome
 
+        fault = cluster.message("clients/server/PAY", wait=False)
+        assert ask(address, b"EARLIER read")
+        assert ask(address, b"PAY once") is None
+        assert not fault.peek().has_reply_since
+        assert ask(address, b"LATER read")
+        assert fault.peek().has_reply_since
+
 
 @pytest.mark.embedded
 def test_a_message_that_never_comes_costs_no_wait_and_is_not_valid(start_shop):

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.operating import AskHit, EndRecording, RecordMessages
-from splitbrain.core.tcp_messages import Hit, Message, Recording
+from splitbrain.core.tcp_messages import HitSoFar, Message, Recording
 from splitbrain.pytest_plugin.steps import fault_parameters as parameters
 from splitbrain.pytest_plugin.steps.connection import Connection
 from splitbrain.pytest_plugin.steps.faults import ActiveFault, ArmedFault, FaultCalls
@@ -26,19 +26,19 @@ DOWN_S = 0.3
 class MessageFault(ArmedFault):
     """A fault that waits for its message."""
 
-    def peek(self) -> Hit | None:
+    def peek(self) -> HitSoFar | None:
         """Return what it has hit so far, without waiting."""
         return self._ask(disarms=False)
 
-    def disarm(self) -> Hit | None:
+    def disarm(self) -> HitSoFar | None:
         """End it, and return what it has hit. Killed daemons are ready again by then."""
         hit = self._ask(disarms=True)
         self.heal()
         return hit
 
-    def _ask(self, *, disarms: bool) -> Hit | None:
+    def _ask(self, *, disarms: bool) -> HitSoFar | None:
         self.proof = self._connection.take(AskHit(self.id, disarms)).value
-        return msgspec.convert(self.proof, Hit | None)
+        return msgspec.convert(self.proof, HitSoFar | None)
 
 
 @dataclass(slots=True, eq=False)

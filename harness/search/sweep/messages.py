@@ -55,7 +55,7 @@ class _Striker(_Watcher):
         self._point = point
         self._is_from_test = Pattern.parse(point).client == _CLIENTS
         self._is_armed = False
-        self._hit: tcp_messages.Hit | None = None
+        self._hit: tcp_messages.HitSoFar | None = None
 
     def begin(self, cluster: Any) -> None:  # noqa: ANN401
         self._fault = cluster.message(self._point, shape=self._shape, wait=False)
@@ -66,7 +66,7 @@ class _Striker(_Watcher):
             self._disarm()
 
     def find_hit(self, cluster: Any) -> Hit | None:  # noqa: ANN401
-        if self._is_armed and self._hit is None:
+        if self._is_armed:
             self._hit = self._fault.peek()
         if self._hit is None:
             return None
@@ -74,7 +74,13 @@ class _Striker(_Watcher):
         message = self._hit.message
         has_killed = self._hit.killed is not None
         nodes = cluster.nodes if has_killed else (message.client, message.server)
-        return Hit(self._is_from_test or has_killed, self._hit.struck_ns, nodes)
+        return Hit(
+            message.client == _CLIENTS or has_killed,
+            self._hit.struck_ns,
+            nodes,
+            is_at_node=has_killed or message.client != _CLIENTS,
+            has_reply_since=self._hit.has_reply_since,
+        )
 
     def end(self, cluster: Any) -> object:  # noqa: ANN401
         deadline_s = time.monotonic() + (0 if self._is_from_test else _GRACE_S * cluster.pace)

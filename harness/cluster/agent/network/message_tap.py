@@ -92,6 +92,8 @@ class Tap:
     is_listening: Callable[[int], bool]
     stop_daemons: Callable[[], None]
     traps: dict[str, Trap] = field(default_factory=dict)
+    replied_ns: int | None = None
+    """When this node last sent new data to a client that is no node."""
     _recordings: dict[str, list[tuple[Connection, Turn]]] = field(default_factory=dict)
     _connections: dict[frozenset[Endpoint], Connection] = field(default_factory=dict)
     _held: list[Segment] = field(default_factory=list)
@@ -183,6 +185,8 @@ class Tap:
             if layer is not None:
                 self._hold(layer, connection, segment)
                 return
+            if segment.destination.address not in self.names:
+                self.replied_ns = self.now_ns()
         self._pass_on(connection, segment)
 
     def _pass_on(self, connection: Connection, segment: Segment) -> None:

@@ -64,6 +64,8 @@ def _act(tap: Tap, action: str, layer: str, wanted: Mapping[str, Any]) -> dict[s
         tap.remove(layer)
     elif action == "list":
         return {"recorded": tap.list_recorded(layer)}
+    elif action == "last-reply":
+        return {"replied_ns": tap.replied_ns}
     trap = tap.traps.get(layer)
     return {"caught": trap.caught, "matched": max([0, *trap.counts.values()])} if trap else {}
 

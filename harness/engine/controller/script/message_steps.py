@@ -1,15 +1,16 @@
 """Takes the steps of a test that record messages, or ask what a fault at a message has hit."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from msgspec import structs, to_builtins
+from msgspec import convert, structs, to_builtins
 
 from splitbrain.core.cluster import Cluster
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facets import Taps
 from splitbrain.core.operating import AskHit, EndRecording, MessageStep, RecordMessages
 from splitbrain.core.script import Answer
-from splitbrain.core.tcp_messages import ANY, UNSUPPORTED
+from splitbrain.core.tcp_messages import ANY, UNSUPPORTED, Hit
 from splitbrain.engine.controller.faults.pacer import Pacer, Waiting
 from splitbrain.engine.controller.script.fault_steps import FaultSteps
 from splitbrain.engine.controller.script.node_steps import await_thread
@@ -45,6 +46,9 @@ class MessageSteps:
         if step.disarms and self.cluster.taps is not None:
             self.cluster.taps.disarm(step.fault)
         proof = self.faults.look_for_proof(step.fault, is_last_time=step.disarms)
+        if isinstance(proof, Mapping) and self.cluster.taps is not None:
+            struck_ns = convert(proof, Hit).struck_ns
+            proof = {**proof, "has_reply_since": self.cluster.taps.has_replied_since(struck_ns)}
         return Answer(f"{step.fault} had {'' if proof else 'not '}struck", value=proof)
 
     def _end_recording(self, step: EndRecording) -> Answer:
