@@ -71,18 +71,22 @@ def _add(file: Path, entry: AcceptedFinding) -> None:
 
 
 def _find_in_sweeps(store: Path, name: str, reason: str) -> AcceptedFinding | None:
-    """Return the entry for the latest finding of a sweep that has this name."""
+    """Return the entry for the latest finding or omission of a sweep that has this name."""
     for sweep in list_sweeps(store):
-        for finding in sweep.findings:
-            if finding.name == name:
-                return AcceptedFinding(
-                    name=name,
-                    reason=reason,
-                    system=sweep.test,
-                    anomalies=(f"{SWEEP_CHECKER}: {finding.failure.symptom}",),
-                    triggers=(Trigger.INTERRUPTED_REQUEST,),
-                    signatures=tuple(finding.trials),
-                )
+        found = {it.name: (it.symptom, it.subjects, "") for it in sweep.omissions}
+        for it in sweep.findings:
+            found[it.name] = it.failure.symptom, it.trials, it.failure.statement
+        if name in found:
+            symptom, trials, statement = found[name]
+            return AcceptedFinding(
+                name=name,
+                reason=reason,
+                system=sweep.test,
+                anomalies=(f"{SWEEP_CHECKER}: {symptom}",),
+                triggers=(Trigger.INTERRUPTED_REQUEST,),
+                signatures=tuple(trials),
+                statement=statement,
+            )
     return None
 
 

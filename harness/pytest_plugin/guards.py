@@ -179,7 +179,7 @@ class GuardHooks:
     def enable(self) -> None:
         """Apply strictness to this test and all later ones. Other sessions read no settings."""
         if not self._is_enabled and self._item is not None:
-            _add_own_filter(is_strict=self._is_strict(self._item))
+            _add_own_filter(is_strict=self.is_strict(self._item))
             self._is_enabled = True
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -188,7 +188,7 @@ class GuardHooks:
         self._item = item
         with self.ending_with_guards(item):
             if self._is_enabled:
-                _add_own_filter(is_strict=self._is_strict(item))
+                _add_own_filter(is_strict=self.is_strict(item))
             yield
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -219,7 +219,7 @@ class GuardHooks:
             _registry.clear()
             _stopped_lines.clear()
 
-    def _is_strict(self, item: pytest.Item) -> bool:
+    def is_strict(self, item: pytest.Item) -> bool:
         """Return the option, or else the setting that is nearest to the test."""
         if item.config.getoption(OPTION):
             return True

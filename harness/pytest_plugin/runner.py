@@ -34,8 +34,8 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments, StartArguments
     from splitbrain.pytest_plugin.steps.block import Block
     from splitbrain.pytest_plugin.steps.cluster import LiveCluster
+    from splitbrain.pytest_plugin.sweeping.witness import Witness
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
-    from splitbrain.search.sweep.witness import Witness
     from splitbrain.shrinking.recheck import Recheck
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
@@ -82,8 +82,8 @@ class Runner:
     """pytest's id of the test."""
     unfinished: Unfinished[Block] = field(default_factory=Unfinished, repr=False, compare=False)
     """What the fixture has to report or stop after the test."""
-    started_clusters: list[str] = field(default_factory=list, repr=False, compare=False)
-    """For each call of `start`, where its nodes are."""
+    starts: list[tuple[str, object]] = field(default_factory=list, repr=False, compare=False)
+    """For each call of `start`, where its nodes are, and its argument `system`."""
 
     def __post_init__(self) -> None:
         follow_futures()
@@ -196,7 +196,8 @@ class Runner:
         )
         is_attached = self.is_attached or arguments.get("attach")
         cluster = str(arguments.get("cluster") or self.cluster)
-        self.started_clusters.append("an attached system" if is_attached else cluster)
+        place = "an attached system" if is_attached else cluster
+        self.starts.append((place, arguments.get("system")))
 
         def make_block(runner: Runner, script: Script, more: Mapping[str, object]) -> Block:
             given = {**arguments, **more}

@@ -315,7 +315,6 @@ AREAS = {
             "harness/search/sweep/processes.py",
             "harness/search/sweep/screeners.py",
             "harness/search/sweep/server.py",
-            "harness/search/sweep/witness.py",
         ],
     ),
     **CHECKERS,

@@ -8,7 +8,8 @@ import pytest
 from analysis.recovery import hurried_stores
 from sickly_store import SicklyStore
 
-from splitbrain.search.sweep.witness import Job, Witness
+from splitbrain.pytest_plugin.sweeping.witness import Witness
+from splitbrain.search.sweep.witness import Job
 
 pytestmark = pytest.mark.thorough
 

@@ -47,6 +47,7 @@ from splitbrain.user_code.calls import call_plugin, is_users
 from splitbrain.user_code.debug_clock import DEBUG_CLOCK
 from splitbrain.user_code.simulated_clients import client_cores
 from splitbrain.user_code.watchdog import Step
+from splitbrain.util.own_polls import call_as_own_poll
 from splitbrain.util.polling import shorten_early_pause
 
 type Workers = Interpreter | MultiprocessInterpreter | VirtualInterpreter
@@ -190,7 +191,7 @@ class Timing:
 
     def start_query[T](self, query: Callable[[], T]) -> Future[T]:
         """Ask the system something without holding up the run."""
-        return in_background(query, "query")
+        return in_background(lambda: call_as_own_poll(query), "query")
 
     def messages(self) -> tuple[Message, ...] | None:
         """Return all messages of the run; None on real hosts, where they are not recorded."""

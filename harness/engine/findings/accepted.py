@@ -26,6 +26,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Trigger
 from splitbrain.core.verdict import Failure, Severity, severity_of
 from splitbrain.engine.report.output import write_text
+from splitbrain.util.masking import mask_text
 from splitbrain.util.text_files import decoded, parsed_toml, read_settings
 
 _HEADING = "# Findings that hunts and sweeps count without failing. Delete each once it is fixed.\n"
@@ -44,6 +45,8 @@ class AcceptedFinding(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     listed."""
     signatures: tuple[str, ...] = ()
     """The accepted crashes, each identified by its message and perhaps its stack frames."""
+    statement: str = ""
+    """For a finding of a sweep, the statement that has failed. Without one, any is accepted."""
     avoid: tuple[Effect, ...] = ()
     """Effects of faults that most runs should avoid, so that they can find other bugs."""
 
@@ -110,13 +113,14 @@ class _File(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def find_accepted_trial(
-    entries: Sequence[AcceptedFinding], test: str, trial: str, symptom: str
+    entries: Sequence[AcceptedFinding], test: str, trial: str, symptom: str, statement: str = ""
 ) -> AcceptedFinding | None:
-    """Return the entry that accepts this failure of a sweep's trial."""
+    """Return the entry that accepts this failure or omission of a sweep's trial."""
     for entry in entries:
         is_listed = any(matches_trial(pattern, trial) for pattern in entry.signatures)
         has_symptom = f"{SWEEP_CHECKER}: {symptom}" in entry.anomalies
-        if is_listed and has_symptom and matches_trial(entry.system, test):
+        has_statement = entry.statement in ("", statement, mask_text(statement))
+        if is_listed and has_symptom and has_statement and matches_trial(entry.system, test):
             return entry
     return None
 

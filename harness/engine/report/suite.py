@@ -43,6 +43,8 @@ class SuiteEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the run showed the anomalies that the test named with `expect`."""
     is_set_aside: bool = False
     """Whether the run found nothing, and is unknown because the test left or discarded it."""
+    is_partial: bool = False
+    """Whether it is a sweep that is unknown only because its budget has ended it."""
     guarantees: Mapping[str, Status] = {}
     """The verdicts by checker or consistency level."""
     own_checkers: Sequence[str] = ()
@@ -67,6 +69,8 @@ class SuiteEntry(msgspec.Struct, frozen=True, kw_only=True):
     def verdict(self) -> str:
         if self.is_set_aside:
             return "set aside"
+        if self.is_partial:
+            return "partial"
         return f"{self.status}, expected" if self.is_expected else self.status.value
 
     @property
@@ -105,7 +109,7 @@ class SuiteTest(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the test's error only repeats the verdict of one of its runs."""
         # pytest words a failed `assert run` as "assert <Checked invalid: ...".
         message = self.error.removeprefix("assert <Checked ")
-        return any(message.startswith(f"{entry.status}: ") for entry in self.entries)
+        return any(message.startswith((f"{it.status}: ", f"{it.verdict}: ")) for it in self.entries)
 
     def name_verdict(self, entry: SuiteEntry) -> str:
         """Return the word for an entry. One that is unknown because of how its test ended has that.
@@ -164,9 +168,10 @@ def merge_entries(entries: Sequence[SuiteEntry]) -> SuiteEntry:
     )
 
 
-def _rank_entry(entry: SuiteEntry) -> tuple[bool, bool, int]:
+def _rank_entry(entry: SuiteEntry) -> tuple[bool, bool, int, bool]:
     """Sort key, the worst first. An expected anomaly must not hide an unknown run."""
-    return entry.status is Status.VALID, entry.is_expected, _WORST_FIRST.index(entry.status)
+    rank = _WORST_FIRST.index(entry.status)
+    return entry.status is Status.VALID, entry.is_expected, rank, entry.is_partial
 
 
 def drop_routine_checkers(statuses: Mapping[str, Status]) -> Mapping[str, Status]:

@@ -2,13 +2,22 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from splitbrain.core.verdict import Status
 from splitbrain.engine.report.commands import command_line, short_path
 from splitbrain.engine.report.glyphs import ASCII, UNICODE, Glyphs
 from splitbrain.engine.report.suite import SuiteEntry
-from splitbrain.engine.store.sweep_file import SWEEP_FILE, Finding, Outcome, Point, Sweep
+from splitbrain.engine.store.sweep_file import (
+    PARTIAL,
+    SWEEP_FILE,
+    Finding,
+    Omission,
+    Outcome,
+    Point,
+    Sweep,
+)
 from splitbrain.util.plurals import count_text, first_few
 
 _VERBS = {
@@ -55,8 +64,9 @@ def describe_totals(sweep: Sweep) -> str:
 
 def describe_sweep(sweep: Sweep, folder: Path) -> list[str]:
     """Return the whole report, as escaped lines. folder: the sweep's directory."""
+    accept = partial(_make_accept_line, short_path(folder.parents[1]))
     if sweep.status is Status.UNKNOWN:
-        lines = [f"unknown: {UNICODE.text(sweep.problem or '')}", describe_totals(sweep)]
+        lines = [f"{sweep.verdict}: {UNICODE.text(explain_doubt(sweep))}", describe_totals(sweep)]
     else:
         lines = [f"{sweep.status}: {describe_totals(sweep)}"]
         lines += [UNICODE.text(sweep.problem)] if sweep.problem else []
@@ -70,15 +80,45 @@ def describe_sweep(sweep: Sweep, folder: Path) -> list[str]:
         for word, path in (("files", finding.failure.files), ("output", finding.failure.output)):
             if path is not None:
                 lines.append(f"  {word:6} {UNICODE.argument(short_path(folder / path))}")
-        accept = ("accept", finding.name, "--store", short_path(folder.parents[1]), "--reason")
-        lines.append(f"  accept {command_line(*accept)} WHY")
+        lines.append(accept(finding.name))
 
-    lines += [""] if sweep.status is Status.INVALID else []
+    for omission in sweep.omissions:
+        text = UNICODE.text(describe_omission(omission), 2 * _ERROR_CELLS)
+        if omission.accepted is not None:
+            lines.append(f"accepted: {text}: {UNICODE.text(omission.accepted, _ERROR_CELLS)}")
+            continue
+        lines += ["", text]
+        if omission.output is not None:
+            lines.append(f"  output {UNICODE.argument(short_path(folder / omission.output))}")
+        lines.append(accept(omission.name))
+
+    lines += [""] if lines[-1].startswith("  ") else []
+    lines += [f"gone: {UNICODE.text(text, _ERROR_CELLS)}" for text in sweep.gone]
     lines += map(UNICODE.text, list_warnings(sweep))
     lines += [f"not swept: {UNICODE.text(text, _ERROR_CELLS)}" for text in sweep.not_swept]
     if (page := folder / "report.html").exists():
         lines.append(f"page: {UNICODE.argument(short_path(page))}")
     return lines
+
+
+def _make_accept_line(store: str, name: str) -> str:
+    return f"  accept {command_line('accept', name, '--store', store, '--reason')} WHY"
+
+
+def explain_doubt(sweep: Sweep) -> str:
+    """Return why a sweep is unknown or partial, in a few words; nothing for any other."""
+    if sweep.status is not Status.UNKNOWN or sweep.problem is not None:
+        return sweep.problem or ""
+    if sweep.verdict == PARTIAL:
+        left = sweep.counts[Outcome.NOT_TRIED]
+        return f"the time was over with {left:,} of {count_text(len(sweep.trials), 'trial')} left"
+    subjects = [name for it in sweep.omissions if it.accepted is None for name in it.subjects]
+    return f"not checked: {first_few(subjects, _NAMED_TRIALS)}"
+
+
+def describe_omission(omission: Omission) -> str:
+    """Return a line such as "not reached: reply-lost@clients/n1/GET: the point did not ..."."""
+    return f"{omission.symptom}: {first_few(omission.subjects, _NAMED_TRIALS)}: {omission.text}"
 
 
 def describe_finding(sweep: Sweep, finding: Finding) -> list[str]:
@@ -124,24 +164,16 @@ def _describe_failure(finding: Finding) -> str:
     may_be_slowness = failure.was_overloaded and failure.symptom == "timeout"
     doubt = ", on an overloaded machine" if may_be_slowness else ""
     rate = "" if failure.is_final else f", {finding.rate}"
-    return f"{UNICODE.text(failure.text, _ERROR_CELLS)}{place}{rate}{doubt}"
+    age = "" if finding.is_known is None else ", known" if finding.is_known else ", new"
+    return f"{UNICODE.text(failure.text, _ERROR_CELLS)}{place}{rate}{doubt}{age}"
 
 
 def list_warnings(sweep: Sweep) -> Iterator[str]:
-    """Yield a line for each warning, and for the trials that have neither passed nor failed."""
+    """Yield a line for each warning, and for daemons that have needed a second start."""
     yield from sweep.warnings
-    for trial in sweep.trials:
-        if trial.outcome is Outcome.FLAKY:
-            yield f"flaky: {trial.name} failed {trial.rate}: {trial.failures[0].text}"
     if retried := [trial for trial in sweep.trials if trial.outcome is Outcome.SECOND_ATTEMPT]:
         more = f" and {len(retried) - 1} more" if len(retried) > 1 else ""
         yield f"second attempt: {retried[0].name}{more}: {retried[0].tries[-1].text}"
-    if count := sweep.counts.get(Outcome.SKIPPED):
-        yield f"skipped: {count_text(count, 'trial')} between others in which the system hangs"
-    if missed := [trial.name for trial in sweep.trials if trial.outcome is Outcome.NOT_REACHED]:
-        yield f"not reached: {first_few(missed, _NAMED_TRIALS)}"
-    if count := sweep.counts.get(Outcome.NOT_TRIED):
-        yield f"not tried: {count_text(count, 'trial')}, since the sweep has ended early"
 
 
 def summarize_sweep(sweep: Sweep, folder: Path) -> SuiteEntry:
@@ -153,7 +185,8 @@ def summarize_sweep(sweep: Sweep, folder: Path) -> SuiteEntry:
         counts=dict(Counter(_STATUSES[trial.outcome] for trial in struck)),
         title=f"sweep · {describe_totals(sweep)}",
         summary=describe_totals(sweep),
-        reason=findings[0].failure.text if findings else sweep.problem or "",
+        reason=findings[0].failure.text if findings else explain_doubt(sweep),
+        is_partial=sweep.verdict == PARTIAL,
         anomalies=[finding.name for finding in findings],
         guarantees={"sweep": sweep.status},
         faults=dict(Counter(trial.fault for trial in struck)),

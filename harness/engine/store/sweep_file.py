@@ -30,13 +30,18 @@ class Outcome(StrEnum):
     """A daemon has exited when it was started after the crash, and has then started after all."""
     FAILED = "failed"
     FLAKY = "flaky"
-    """It has failed seldom or only on an overloaded machine, and slowness may be the reason."""
+    """It has timed out seldom or only on an overloaded machine, so slowness may be the reason."""
     UNKNOWN = "unknown"
-    """The harness failed, or a checker could not decide."""
+    """The test's promise was not checked, the harness failed, or a checker could not decide."""
     NOT_REACHED = "not reached"
     NOT_TRIED = "not tried"
     SKIPPED = "skipped"
     """It lies between trials in which the system hangs."""
+
+
+PASSED = (Outcome.SURVIVED, Outcome.GAVE_UP, Outcome.SECOND_ATTEMPT)
+PARTIAL = "partial"
+"""The verdict of a sweep that its budget has ended, and whose trials have all passed so far."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -70,8 +75,10 @@ class Try(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The error in one line. That of a timeout says how long the test has waited."""
     line: str = ""
     """Where the test has failed, as "test_pay.py:9"."""
+    statement: str = ""
+    """The source of the statement that has failed, after those of its callers."""
     is_certain: bool = False
-    """Whether a slow machine cannot explain the failure, as for an anomaly or a crash."""
+    """Whether one such failure is a finding, as a wrong value is. A timeout may be slowness."""
     was_overloaded: bool = False
     """Whether the machine was overloaded meanwhile."""
     remark: str = ""
@@ -140,6 +147,24 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     """From the beginning of the sweep until its first trial was known to fail."""
     accepted: str | None = None
     """The user's reason, if it is accepted."""
+    is_known: bool | None = None
+    """Whether an earlier sweep in the store has had it; None if there is no such sweep."""
+
+
+class Omission(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that was to be checked, and was not. It keeps the sweep from passing."""
+
+    name: str
+    """For `splitbrain accept`."""
+    symptom: str
+    """The outcome of its trials, or "gap" for what the record of the test lacks."""
+    subjects: Sequence[str]
+    """The names of its trials, or that of the gap."""
+    text: str
+    output: str | None = None
+    """As in a `Try`."""
+    accepted: str | None = None
+    """The user's reason, if it is accepted."""
 
 
 class Sweep(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,11 +176,16 @@ class Sweep(msgspec.Struct, frozen=True, kw_only=True):
     """Those of one kind are in the order in which the test has reached them."""
     trials: Sequence[Trial] = ()
     findings: Sequence[Finding] = ()
+    omissions: Sequence[Omission] = ()
+    gone: Sequence[str] = ()
+    """The failures of earlier sweeps whose trials have now passed."""
     not_swept: Sequence[str] = ()
     """What the sweep says nothing about, each in one line."""
     warnings: Sequence[str] = ()
     problem: str | None = None
     """Why it is unknown, unless it has a finding: it had no point, for example."""
+    is_empty: bool = False
+    """Whether its only problem is that the test has nothing to sweep."""
     duration_s: float = 0.0
     plain_s: float = 0.0
     """How long the test takes without a fault."""
@@ -168,10 +198,18 @@ class Sweep(msgspec.Struct, frozen=True, kw_only=True):
         return Counter(trial.outcome for trial in self.trials)
 
     @property
-    def status(self) -> Status:
+    def verdict(self) -> str:
+        """Its `status`, or `PARTIAL`."""
         if any(finding.accepted is None for finding in self.findings):
-            return Status.INVALID
-        return Status.VALID if self.problem is None else Status.UNKNOWN
+            return Status.INVALID.value
+        if self.problem is not None or any(it.accepted is None for it in self.omissions):
+            return Status.UNKNOWN.value
+        return PARTIAL if Outcome.NOT_TRIED in self.counts else Status.VALID.value
+
+    @property
+    def status(self) -> Status:
+        """A partial sweep is unknown, for all who know no better."""
+        return Status.UNKNOWN if self.verdict == PARTIAL else Status(self.verdict)
 
 
 def read_sweep(folder: Path) -> Sweep:

@@ -7,7 +7,7 @@ from splitbrain.core.errors import UsageError
 from splitbrain.pytest_plugin.steps.handle import Handle
 
 if TYPE_CHECKING:
-    from splitbrain.search.sweep.witness import Witness
+    from splitbrain.pytest_plugin.sweeping.witness import Witness
 
 __tracebackhide__ = True
 

@@ -60,8 +60,8 @@ from splitbrain.util.interruptions import is_from_signal_handler
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin.results import Checked
+    from splitbrain.pytest_plugin.sweeping.witness import Witness
     from splitbrain.pytest_plugin.unfinished import Unfinished
-    from splitbrain.search.sweep.witness import Witness
 
 __tracebackhide__ = True
 

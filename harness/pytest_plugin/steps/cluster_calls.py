@@ -48,7 +48,7 @@ from splitbrain.pytest_plugin.steps.recorded import RecordedOperation
 from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
 
 if TYPE_CHECKING:
-    from splitbrain.search.sweep.witness import Witness
+    from splitbrain.pytest_plugin.sweeping.witness import Witness
 
 __tracebackhide__ = True
 

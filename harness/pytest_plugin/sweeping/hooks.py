@@ -18,8 +18,11 @@ from splitbrain.pytest_plugin.sweeping.names import (
     BUDGET_OPTION,
     JOBS_OPTION,
     MARK,
+    NOT_SWEPT,
     OPTION,
+    OWN_CODE,
     SERVED_TEST,
+    SWEPT,
 )
 
 _RUNNERS: pytest.StashKey[list[Runner]] = pytest.StashKey()
@@ -31,18 +34,18 @@ def add_options(group: pytest.OptionGroup) -> None:
     group.addoption(
         OPTION,
         nargs="?",
-        const="all",
+        const=OWN_CODE,
         metavar="WHAT",
-        help="run each passing test again with one fault at each of its messages and file "
-        "operations; =messages, =files, =FAULT or =FAULT@POINT tries only those, with commas "
-        "between several and * for any text",
+        help="run each passing test again with one fault at each of its messages, and at each file "
+        "operation of your own daemons; =messages, =files, =FAULT or =FAULT@POINT tries only "
+        "those, with commas between several and * for any text",
     )
     group.addoption(
         BUDGET_OPTION,
         type=_parse_budget,
         default=math.inf,
         metavar="DURATION",
-        help="end the sweep of each test after this time, such as 5m",
+        help="begin no trial of a test after this time, such as 5m",
     )
     group.addoption(
         JOBS_OPTION,
@@ -72,7 +75,7 @@ def complete_bare_option(config: pytest.Config, args: list[str]) -> None:
         taken = config.known_args_namespace.splitbrain_sweep
         if taken in args[args.index(OPTION) + 1 :][:1]:
             config.known_args_namespace.file_or_dir.append(taken)
-        args[:] = [f"{OPTION}=all" if word == OPTION else word for word in args]
+        args[:] = [f"{OPTION}={OWN_CODE}" if word == OPTION else word for word in args]
 
 
 def configure(config: pytest.Config) -> None:
@@ -86,7 +89,7 @@ def configure(config: pytest.Config) -> None:
         config.pluginmanager.register(ServedTest(config, served))
         return
 
-    if (selector := config.getoption(OPTION)) is not None:
+    if (selector := config.getoption(OPTION)) not in (None, OWN_CODE):
         from splitbrain.search.sweep.selection import Selection  # noqa: PLC0415 - keeps pytest quick
 
         try:
@@ -94,15 +97,20 @@ def configure(config: pytest.Config) -> None:
         except UsageError as error:
             raise pytest.UsageError(f"{OPTION}: {error}") from None
     config.pluginmanager.register(_SweepHooks())
+    if selector is not None and runs_tests(config.option) and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_SweptSession())
 
 
 class _SweepHooks:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> object:
         """Take over a test that may be swept."""
-        is_wanted = item.config.getoption(OPTION) is not None or item.get_closest_marker(MARK)
-        has_runner = SEED_FIXTURE in getattr(item, "fixturenames", ())
-        if not (is_wanted and has_runner and runs_tests(item.config.option)):
+        # With `request`, a test can ask for any fixture while it runs.
+        may_have_runner = not {SEED_FIXTURE, "request"}.isdisjoint(
+            getattr(item, "fixturenames", ())
+        )
+        is_selected = may_have_runner and item.config.getoption(OPTION) is not None
+        if not ((is_selected or item.get_closest_marker(MARK)) and runs_tests(item.config.option)):
             return None
         from splitbrain.pytest_plugin.sweeping.swept import run_and_sweep  # noqa: PLC0415
 
@@ -117,7 +125,37 @@ class _SweepHooks:
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """Note the test's runners, since pytest forgets its fixtures after the teardown."""
         __tracebackhide__ = True
-        if _RUNNERS in item.stash:
-            values = getattr(item, "funcargs", {}).values()
+        result = yield
+        if _RUNNERS in item.stash and (request := getattr(item, "_request", None)):
+            ours = (name for name in request.fixturenames if name.startswith("splitbrain"))
+            values = map(request.getfixturevalue, ours)
             item.stash[_RUNNERS] += [value for value in values if isinstance(value, Runner)]
-        return (yield)
+        return result
+
+
+class _SweptSession:
+    """Lists the tests that had nothing to sweep, and fails a session in which that was all."""
+
+    def __init__(self) -> None:
+        self._has_swept = False
+        self._lines: list[str] = []
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        properties = dict(report.user_properties)
+        self._has_swept |= SWEPT in properties
+        if NOT_SWEPT in properties:
+            self._lines.append(f"not swept: {report.nodeid}: {properties[NOT_SWEPT]}")
+
+    @pytest.hookimpl(tryfirst=True)  # before the report of the suite notes the exit code
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        self._lines.sort()
+        if not self._has_swept and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+            advice = "select one that talks to a cluster of splitbrain.start()"
+            self._lines.append(f"{OPTION} has swept no test, so the session fails: {advice}")
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        from splitbrain.engine.report.glyphs import UNICODE  # noqa: PLC0415 - keeps pytest quick
+
+        for line in self._lines:
+            terminalreporter.write_line(UNICODE.text(line), yellow=True)

@@ -9,7 +9,6 @@ from typing import Self
 
 import pytest
 
-from splitbrain.core.verdict import Status
 from splitbrain.engine.report.glyphs import UNICODE
 from splitbrain.engine.report.sweep_text import describe_counts, describe_finding, describe_sweep
 from splitbrain.engine.store.sweep_file import Outcome, Sweep
@@ -21,7 +20,7 @@ _CLEAR_LINE = "\r\x1b[K"
 
 
 class Progress:
-    """The `Listener` of a sweep. A worker of pytest-xdist shows only findings."""
+    """The `Listener` of a sweep. A worker of pytest-xdist shows only findings and results."""
 
     def __init__(self, item: pytest.Item, interrupts: Sequence[int]) -> None:
         self._name = UNICODE.text(item.name, 60)
@@ -73,8 +72,8 @@ class Progress:
 
     def conclude(self, sweep: Sweep, folder: Path) -> None:
         """Show a sweep that has passed. pytest shows the others, among its failures."""
-        if self._terminal is not None and sweep.status is Status.VALID:
-            self._write_lines(describe_sweep(sweep, folder))
+        heading = [f"sweep of {self._name}"] if self._is_worker else []
+        self._write_lines([*heading, *describe_sweep(sweep, folder)])
 
     def _write_lines(self, lines: Sequence[str]) -> None:
         if self._terminal is not None:

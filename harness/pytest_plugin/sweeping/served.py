@@ -1,5 +1,7 @@
 """Makes a pytest session run one test for a sweep, as often as asked, and report nothing."""
 
+import ast
+import linecache
 import os
 import shutil
 import signal
@@ -9,6 +11,8 @@ import threading
 import time
 import traceback
 from collections.abc import Generator
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
@@ -18,8 +22,9 @@ from _pytest.runner import runtestprotocol
 
 from splitbrain.pytest_plugin.page_notes import list_own_frames
 from splitbrain.pytest_plugin.runner import WITNESS
+from splitbrain.pytest_plugin.sweeping.witness import Witness
 from splitbrain.search.sweep.server import serve
-from splitbrain.search.sweep.witness import Job, Testimony, Witness
+from splitbrain.search.sweep.witness import Job, Testimony
 
 __tracebackhide__ = True
 
@@ -34,12 +39,31 @@ def name_in_file(item: pytest.Item) -> str:
     return "::".join([*classes, item.name])
 
 
+def name_by_position(item: pytest.Item) -> str:
+    """Return a name for a case whose id may change, as with a random parameter."""
+    indices = item.callspec.indices if hasattr(item, "callspec") else {}
+    return f"{name_in_file(item).partition('[')[0]} {sorted(indices.items())}"
+
+
+def _read_statement(file: str, line: int) -> str:
+    """Return the statement at a line, in a form that neither comments nor formatting change."""
+    with suppress(SyntaxError, ValueError):  # no source, or no statement
+        nodes = ast.walk(ast.parse("".join(linecache.getlines(file))))
+        around = (it for it in nodes if isinstance(it, ast.stmt) and it.lineno <= line)
+        innermost = max(
+            (it for it in around if line <= (it.end_lineno or 0)),
+            key=lambda it: (it.lineno, it.col_offset),
+        )
+        return ast.unparse(innermost).partition("\n")[0]
+    return ""
+
+
 class ServedTest:
     """The pytest plug-in. description: the value of `SERVED_TEST`."""
 
     def __init__(self, config: pytest.Config, description: str) -> None:
         self._config = config
-        self._path, self._name, self._forks = msgspec.json.decode(description)
+        self._path, self._name, self._position, self._forks = msgspec.json.decode(description)
         self._calls = socket.socket(fileno=os.dup(0))
         self._calls.settimeout(None)
         with Path(os.devnull).open("rb") as nothing:
@@ -54,7 +78,8 @@ class ServedTest:
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         """Find the test, whatever is deselected later."""
-        if name_in_file(item) == self._name:
+        is_stand_in = name_by_position(item) == self._position and not hasattr(self, "_item")
+        if is_stand_in or name_in_file(item) == self._name:
             self._item = item
 
     @pytest.hookimpl(tryfirst=True)
@@ -82,8 +107,8 @@ class ServedTest:
                 witness.release()
             except (Exception, pytest.fail.Exception) as error:  # noqa: BLE001 - the run's verdict
                 traceback.print_exc()
-                witness.note_error(error, line="")
-            return witness.testify()
+                witness.note_error(error, is_late=True)
+            return replace(witness.testify(), has_other_id=name_in_file(self._item) != self._name)
         finally:
             witness.stop()
             shutil.rmtree(temporary, ignore_errors=True)
@@ -132,5 +157,8 @@ class ServedTest:
         if call.excinfo is not None:
             frames = list_own_frames(item, call.excinfo.value)
             line = "".join(f"{Path(code.co_filename).name}:{at}" for code, at in frames[-1:])
-            self._witness.note_error(call.excinfo.value, line)
+            # With the callers, since the assertion may be in a helper that the test calls twice.
+            statement = " > ".join(_read_statement(code.co_filename, at) for code, at in frames)
+            is_late = call.when == "teardown"
+            self._witness.note_error(call.excinfo.value, line, statement, is_late=is_late)
         return report

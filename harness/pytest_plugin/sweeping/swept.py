@@ -10,6 +10,7 @@ import re
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -24,17 +25,19 @@ from splitbrain.core.verdict import Status
 from splitbrain.engine.findings.accepted import read_accepted
 from splitbrain.engine.report.glyphs import UNICODE
 from splitbrain.engine.report.sweep_text import describe_sweep, describe_totals, summarize_sweep
-from splitbrain.engine.store.sweep_file import SWEEPS, Sweep
+from splitbrain.engine.store.sweep_file import PARTIAL, SWEEPS, Sweep, list_sweeps
 from splitbrain.pytest_plugin import cluster_option
+from splitbrain.pytest_plugin.guards import HOOKS
 from splitbrain.pytest_plugin.runner import Runner
 from splitbrain.pytest_plugin.steps.sites import draw_shared_addresses
 from splitbrain.pytest_plugin.suite_attachment import get_attachment
 from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.pytest_plugin.sweeping import names
 from splitbrain.pytest_plugin.sweeping.progress import Progress
-from splitbrain.pytest_plugin.sweeping.served import name_in_file
+from splitbrain.pytest_plugin.sweeping.served import name_by_position, name_in_file
+from splitbrain.search.sweep.messages import Messages
 from splitbrain.search.sweep.processes import Isolation, Session
-from splitbrain.search.sweep.selection import Selection
+from splitbrain.search.sweep.selection import ALL, Selection
 from splitbrain.search.sweep.sweeper import Sweeper, SweepRequest
 from splitbrain.util.masking import mask_text
 from splitbrain.util.private_folder import hand_over, make_private_folder
@@ -55,24 +58,17 @@ def run_and_sweep(item: pytest.Item, nextitem: pytest.Item | None, runners: list
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     earlier_failures = item.session.testsfailed  # only subtests are reported at once
     reports = runtestprotocol(item, log=False, nextitem=nextitem)
-    clusters = [name for runner in runners for name in runner.started_clusters]
     has_passed = all(report.passed or _find_xfail_reason(report) is not None for report in reports)
 
     with collected_interrupts() as interrupts:
-        if clusters and has_passed and item.session.testsfailed == earlier_failures:
+        if has_passed and item.session.testsfailed == earlier_failures:
             began_s = time.monotonic()
             _, call, teardown = reports
             try:
                 plain_s = sum(report.duration for report in reports)
-                request = _make_request(item, runners, clusters[0], plain_s)
-                with Progress(item, interrupts) as progress:
-                    sweep = Sweeper(request, progress).sweep()
-                    progress.conclude(sweep, request.folder)
+                teardown.user_properties += _sweep(item, call, runners, plain_s, interrupts)
             except (HarnessError, OSError) as error:
                 _fail(item, call, f"not swept: {error}")
-            else:
-                _add_sweep(item, call, sweep, request.folder)
-                teardown.user_properties.append(("sweep", describe_totals(sweep)))
             call.duration += time.monotonic() - began_s
 
     for report in reports:
@@ -82,6 +78,45 @@ def run_and_sweep(item: pytest.Item, nextitem: pytest.Item | None, runners: list
         item.session.shouldstop = "the sweep was interrupted"
 
 
+def _sweep(
+    item: pytest.Item,
+    call: pytest.TestReport,
+    runners: list[Runner],
+    plain_s: float,
+    interrupts: Sequence[int],
+) -> list[tuple[str, object]]:
+    """Sweep a test that has passed, and return the properties for its report.
+
+    Raises: UsageError if it cannot be swept.
+    """
+    is_marked = item.get_closest_marker(names.MARK) is not None
+    if not any(runner.starts for runner in runners):
+        if is_marked:
+            raise UsageError("the test has started no cluster", advice="call splitbrain.start()")
+        return [(names.NOT_SWEPT, "it calls no splitbrain.start()")] if runners else []
+
+    request = _make_request(item, runners, plain_s)
+    with Progress(item, interrupts) as progress:
+        sweep = Sweeper(request, progress).sweep()
+        if sweep.is_empty and not (is_marked or _is_named(item)):
+            return [(names.NOT_SWEPT, "; ".join([sweep.problem or "", *sweep.not_swept]))]
+        may_pass = sweep.verdict == PARTIAL and not item.config.stash[HOOKS].is_strict(item)
+        if sweep.status is Status.VALID or may_pass:
+            progress.conclude(sweep, request.folder)
+        else:
+            _fail_by_sweep(item, call, sweep, request.folder)
+    if (attachment := get_attachment(call)) is not None:
+        entry = summarize_sweep(sweep, request.folder)
+        attachment["entries"].append(msgspec.to_builtins(entry, str_keys=True))
+    return [(names.SWEPT, describe_totals(sweep))]
+
+
+def _is_named(item: pytest.Item) -> bool:
+    """Return whether the command line names this test, and not only its file or class."""
+    function = name_in_file(item).partition("[")[0]
+    return any(it.partition("::")[2].partition("[")[0] == function for it in item.config.args)
+
+
 def _find_xfail_reason(report: pytest.TestReport) -> str | None:
     """Return the reason of the mark `xfail`, if a test has passed despite it."""
     if report.failed and report.longreprtext.startswith(_STRICT_XPASS):
@@ -89,17 +124,26 @@ def _find_xfail_reason(report: pytest.TestReport) -> str | None:
     return getattr(report, "wasxfail", None) if report.passed else None
 
 
-def _make_request(
-    item: pytest.Item, runners: list[Runner], cluster: str, plain_s: float
-) -> SweepRequest:
+def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> SweepRequest:
     """Prepare the sweep of a test that has passed. Raises: UsageError if it cannot be swept."""
     config = item.config
+    cluster, system = next(start for runner in runners for start in runner.starts)
     kind = "vagrant" if catalog.cluster_kind("vagrant").matches(cluster) else cluster
     if kind not in _ISOLATIONS:
         raise UsageError(f"a sweep needs embedded hosts or Vagrant, not {cluster}")
-    selector = config.getoption(names.OPTION)
-    marked = [str(text) for mark in item.iter_markers(names.MARK) for text in mark.args or ["all"]]
-    selection = Selection.parse(marked if selector is None else [selector])
+    marks = item.iter_markers(names.MARK)
+    selectors = [str(text) for mark in marks for text in mark.args or [names.OWN_CODE]]
+    if (selector := config.getoption(names.OPTION)) is not None:
+        selectors = [selector]
+    not_swept = []
+    own = ALL
+    if (
+        names.OWN_CODE in selectors
+        and isinstance(system, str)
+        and catalog.is_builtin("system", system)
+    ):
+        own, not_swept = Messages.name, [f"the files of {system} itself: select files"]
+    selection = Selection.parse(own if text == names.OWN_CODE else text for text in selectors)
 
     files = (folder / ACCEPTED_FILE for folder in (config.invocation_params.dir, config.rootpath))
     accepted_file = next(filter(Path.exists, files), None)
@@ -123,6 +167,8 @@ def _make_request(
         make_command=partial(_make_command, item),
         plain_s=plain_s,
         accepted=accepted,
+        earlier=[it for it in list_sweeps(parent.parent) if it.test == mask_text(item.nodeid)],
+        not_swept=not_swept,
         budget_s=config.getoption(names.BUDGET_OPTION),
         job_count=config.getoption(names.JOBS_OPTION),
     )
@@ -158,7 +204,9 @@ def _make_session(item: pytest.Item, isolation: Isolation) -> Session:
     if isolation is Isolation.PROCESS:
         added.append(f"{cluster_option.OPTION}=embedded")
 
-    served = msgspec.json.encode([str(item.path), name_in_file(item), isolation is Isolation.FORK])
+    served = msgspec.json.encode(
+        [str(item.path), name_in_file(item), name_by_position(item), isolation is Isolation.FORK]
+    )
     # As a command, pytest has no working directory in its path, whose files could hide libraries.
     arguments = [] if _is_run_as_module(config) else ["-P"]
     arguments += ["-m", "pytest", *given[:end], *added, *given[end:]]
@@ -172,7 +220,7 @@ def _is_run_as_module(config: pytest.Config) -> bool:
     return Path(arguments[0]).name not in ("pytest", "py.test")
 
 
-def _make_command(item: pytest.Item, trial: str) -> str:
+def _make_command(item: pytest.Item, has_other_id: bool, trial: str) -> str:
     """Return the command of this session with only one trial. A project may need its options."""
     config = item.config
     options = [*map(str, config.invocation_params.args)]
@@ -181,7 +229,8 @@ def _make_command(item: pytest.Item, trial: str) -> str:
     options = drop_unneeded_options(options)
 
     program = ["python", "-m", "pytest"] if _is_run_as_module(config) else ["pytest"]
-    test = f"{os.path.relpath(item.path, config.invocation_params.dir)}::{name_in_file(item)}"
+    name = name_in_file(item).partition("[")[0] if has_other_id else name_in_file(item)
+    test = f"{os.path.relpath(item.path, config.invocation_params.dir)}::{name}"
     return " ".join(map(UNICODE.argument, [*program, test, f"{names.OPTION}={trial}", *options]))
 
 
@@ -199,14 +248,7 @@ def drop_unneeded_options(options: list[str]) -> list[str]:
     return kept
 
 
-def _add_sweep(item: pytest.Item, call: pytest.TestReport, sweep: Sweep, folder: Path) -> None:
-    if (attachment := get_attachment(call)) is not None:
-        attachment["entries"].append(
-            msgspec.to_builtins(summarize_sweep(sweep, folder), str_keys=True)
-        )
-    if sweep.status is Status.VALID:
-        return
-
+def _fail_by_sweep(item: pytest.Item, call: pytest.TestReport, sweep: Sweep, folder: Path) -> None:
     xfail_reason = _find_xfail_reason(call)
     _fail(item, call, "\n".join(describe_sweep(sweep, folder)))
     if xfail_reason is not None and sweep.status is Status.INVALID:

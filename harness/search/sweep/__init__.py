@@ -8,12 +8,14 @@ In pytest's process:
     lanes.py       how many tries run side by side
     processes.py   gives each run of the test a process
     repeats.py     how often a trial is tried, and what its tries add up to
-    windows.py     joins failed trials to findings
+    windows.py     joins failed trials to findings; `omissions.py` those that were not checked
+    earlier_sweeps.py  which trials come first, and which findings are new
 
 In the process of one run of the test:
 
     server.py      takes the job, and forks for it
-    witness.py     follows the test with the job's probe, and judges how it ends
+    witness.py     the job and its answer; `pytest_plugin/sweeping` follows the test in between
+    judge.py       gives the try its outcome, from what was seen
     giving_up.py   tells the error that a fault has caused from all others; `daemon_endings.py`
                    does so for daemons
 

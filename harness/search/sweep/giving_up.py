@@ -7,12 +7,18 @@ The method: follow only the links that somebody has made on purpose. Those are `
 exception among the arguments, and a `raise` in the `except` block itself. The chain must end at an
 error of a socket. Drivers in C have none, so there the class decides. Only of another program
 nothing is known but its output. The caller must know that it has broken a connection.
+
+Some classes only hint at a connection. gzip raises `EOFError` too, and a driver's `ConnectionError`
+is also the base of its errors about logins and pools. Such a hint counts only if no node has
+answered since the fault, and nothing speaks against it.
 """
 
 import builtins
 import errno
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from subprocess import CalledProcessError
 from traceback import walk_tb
 
@@ -24,36 +30,71 @@ _ERRNOS = frozenset({errno.ENOTCONN, errno.ECONNRESET, errno.ECONNREFUSED, errno
 _CLASS_OF_DRIVER = re.compile(
     r"Connect(ion)?(Error|Exception|Fail|Lost|Loss|Closed|Reset|Refused|Dropped|DoesNotExist)"
     r"|Disconnect|Reconnect|(Network|Transport|RemoteProtocol|SSLEOF)Error|IncompleteRead"
-    r"|^(Operational|Interface)Error$"
 )
+_CLASSES_OF_DB_API = frozenset({"OperationalError", "InterfaceError"})
+"""They also stand for deadlocks, closed cursors and wrong settings."""
 _STATES_OF_CONNECTION = ("08", "57P")
 """How the SQLSTATE of a lost connection, and that of a server that ends or starts, begin."""
-_OUTPUT_OF_PROGRAM = re.compile(
-    r"connection (was |is )?(reset|refused|closed|lost|aborted)|closed the connection|broken pipe"
-    r"|lost connection|ECONNRESET|ECONNREFUSED|socket hang up|unexpected EOF",
+_LOST_CONNECTION = re.compile(
+    r"connection (to \S+ )?(was |is |already )?(reset|refused|closed|lost|aborted)|disconnected"
+    r"|closed the connection|broken pipe|lost connection|ECONNRESET|ECONNREFUSED|socket hang up"
+    r"|unexpected EOF|EOF detected|has gone away|terminating connection"
+    r"|system is (starting up|shutting down|in recovery|not yet accepting)",
     re.IGNORECASE,
 )
+_LOGIN_OR_POOL = re.compile(
+    r"^\w*(Auth|Pool|MaxConnection|WaitQueue|NotAllowed|AccessRefused)"
+    r"|(?i:authentication|password|too many connections|no connection available)"
+)
+"""For "CLASS: MESSAGE"."""
 
 
-def is_connection_error(error: BaseException, wrappers: tuple[int, ...] = ()) -> bool:
+def is_connection_error(error: BaseException, *, has_reply_since: bool = False) -> bool:
     """Return whether an exception reports a broken connection of this process.
 
-    wrappers: the ids of the exceptions that have led to it, since a chain may be a circle.
+    has_reply_since: whether a node has answered the test since the connection broke.
     """
+    with suppress(Exception):  # a driver's exception may have any attributes
+        return _leads_to_connection(error, trusts_hints=not has_reply_since, wrappers=())
+    return False
+
+
+def _leads_to_connection(
+    error: BaseException, *, trusts_hints: bool, wrappers: tuple[int, ...]
+) -> bool:
+    """wrappers: the ids of the exceptions that have led to it, since a chain may be a circle."""
     if isinstance(error, _MISTAKES) or not isinstance(error, Exception) or id(error) in wrappers:
         return False
-    wrappers = (*wrappers, id(error))
+    leads = partial(
+        _leads_to_connection, trusts_hints=trusts_hints, wrappers=(*wrappers, id(error))
+    )
     if isinstance(error, ExceptionGroup):
-        return all(is_connection_error(member, wrappers) for member in error.exceptions)
-    if isinstance(error, ConnectionError | EOFError):
-        return True
-    if isinstance(error, OSError) and error.errno in _ERRNOS:
-        return True
-    if any(is_connection_error(source, wrappers) for source in _list_sources(error)):
+        return all(map(leads, error.exceptions))
+    has_errno = isinstance(error, OSError) and error.errno in _ERRNOS
+    if isinstance(error, ConnectionError) or has_errno or any(map(leads, _list_sources(error))):
         return True
     # A wrapper such as SQLAlchemy's has the same class for a deadlock, so its cause decides.
     is_wrapper = error.__cause__ is not None and _has_class_of_driver(error.__cause__)
-    return not is_wrapper and _has_class_of_driver(error) and _has_state_of_connection(error)
+    return not is_wrapper and _is_of_driver(error, trusts_hints=trusts_hints)
+
+
+def _is_of_driver(error: BaseException, *, trusts_hints: bool) -> bool:
+    """Return whether an exception without a socket's error behind it reports a lost connection."""
+    names = [kind.__name__ for kind in type(error).__mro__]
+    if "RpcError" in names:  # gRPC has only one class
+        return str(getattr(error, "code", str)()).endswith("UNAVAILABLE")
+    if not (isinstance(error, EOFError) or _has_class_of_driver(error)):
+        return False
+    if isinstance(state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None), str):
+        return state.startswith(_STATES_OF_CONNECTION)
+
+    message = str(error)
+    if _LOST_CONNECTION.search(message):
+        return True
+    if _LOGIN_OR_POOL.search(f"{names[0]}: {message}"):
+        return False
+    has_other_reason = not _CLASSES_OF_DB_API.isdisjoint(names) and any(map(str.isalpha, message))
+    return bool(_CLASS_OF_DRIVER.search(names[0])) or (trusts_hints and not has_other_reason)
 
 
 def is_connection_error_of_program(error: BaseException) -> bool:
@@ -64,15 +105,15 @@ def is_connection_error_of_program(error: BaseException) -> bool:
         output = str(error)
     else:
         return False
-    return _OUTPUT_OF_PROGRAM.search(output) is not None
+    return _LOST_CONNECTION.search(output) is not None
 
 
 def is_text_of_connection_error(text: str) -> bool:
     """Return whether the last words of a program, such as "CLASS: MESSAGE", are about that."""
     name = text.partition(":")[0].rpartition(".")[2]
-    # The classes of DB-API also stand for deadlocks, so for them the message must decide.
-    has_class = _CLASS_OF_DRIVER.search(name) and name not in ("OperationalError", "InterfaceError")
-    return bool(has_class or name == "EOFError" or _OUTPUT_OF_PROGRAM.search(text))
+    has_class = name == "EOFError" or _CLASS_OF_DRIVER.search(name)
+    is_other = _LOGIN_OR_POOL.search(f"{name}: {text}")
+    return bool(_LOST_CONNECTION.search(text) or (has_class and not is_other))
 
 
 def is_name_of_mistake(name: str) -> bool:
@@ -83,7 +124,9 @@ def is_name_of_mistake(name: str) -> bool:
 
 def _list_sources(error: BaseException) -> Iterator[BaseException]:
     """Yield the exceptions from which one was raised on purpose."""
-    yield from (argument for argument in error.args if isinstance(argument, BaseException))
+    for argument in error.args:  # Cassandra's driver has a dict with the error of each host
+        values = argument.values() if isinstance(argument, dict) else [argument]
+        yield from (value for value in values if isinstance(value, BaseException))
     if error.__cause__ is not None:
         yield error.__cause__
     elif (handled := error.__context__) is not None and _is_raised_by_handler(error, handled):
@@ -106,12 +149,5 @@ def _is_builtin_mistake(error: BaseException) -> bool:
 def _has_class_of_driver(error: BaseException) -> bool:
     if type(error).__module__ == "sqlite3":  # it has these classes, but no connection to break
         return False
-    if any(kind.__name__ == "RpcError" for kind in type(error).__mro__):  # gRPC has only one class
-        return str(getattr(error, "code", str)()).endswith("UNAVAILABLE")
-    return any(_CLASS_OF_DRIVER.search(kind.__name__) for kind in type(error).__mro__)
-
-
-def _has_state_of_connection(error: BaseException) -> bool:
-    """Return False if a database has answered with an error that is about something else."""
-    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-    return not isinstance(state, str) or state.startswith(_STATES_OF_CONNECTION)
+    names = [kind.__name__ for kind in type(error).__mro__]
+    return any(name in _CLASSES_OF_DB_API or _CLASS_OF_DRIVER.search(name) for name in names)

@@ -19,6 +19,7 @@ class Baseline:
     job: Job
     """The job of a trial, except for its probe."""
     not_swept: Sequence[str]
+    has_other_id: bool
 
 
 def record_baseline(
@@ -56,7 +57,7 @@ def record_baseline(
     if may_give_up and not runs_again:
         place = f" at {twice.result.line}" if twice.result.line else ""
         not_swept.append(
-            "whether the system is usable after the test gives up, since the test cannot pass "
+            "whether the system is usable after a fault, since the test cannot pass "
             f"twice on one cluster{place}: {twice.result.text}"
         )
     if recorded[0].cluster_count > 1:
@@ -66,4 +67,4 @@ def record_baseline(
     recordings = [[next(values) for _ in range(kind.recording_count)] for kind in kinds]
     has_attempt = recorded[0].has_attempt
     job = replace(template, has_fault=True, runs_again=runs_again, has_attempt=has_attempt)
-    return Baseline(recordings, job, not_swept)
+    return Baseline(recordings, job, not_swept, twice.has_other_id)

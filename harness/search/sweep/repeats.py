@@ -1,7 +1,8 @@
 """Decides how often a trial is tried, and what its tries add up to.
 
-A failure is repeated, to learn its rate. If some tries pass, the cause is either a race in the
-system or a slow machine. It then counts only if it comes twice while the machine has room.
+A failure is repeated, to learn its rate. A wrong value counts even if it comes only once. A timeout
+that some tries do not have is either a race in the system or a slow machine. It counts if it comes
+twice while the machine has room, and is otherwise flaky, which is no pass.
 """
 
 from collections import Counter, deque
@@ -19,8 +20,8 @@ _MISSES = (Outcome.UNKNOWN, Outcome.NOT_REACHED)
 class TrialQueue:
     """The tries that are yet to begin, each as the index of its trial."""
 
-    def __init__(self, trial_count: int) -> None:
-        self.waiting = deque(range(trial_count))
+    def __init__(self, order: Sequence[int]) -> None:
+        self.waiting = deque(order)
         self._open_tries = Counter(self.waiting)
         self._put_off: list[int] = []
         self._has_news = False

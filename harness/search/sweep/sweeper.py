@@ -19,9 +19,18 @@ from msgspec import structs
 from splitbrain.cluster.message_secrets import is_named_by_secret
 from splitbrain.engine.findings.accepted import AcceptedFinding, matches_trial
 from splitbrain.engine.report.page.sweep_page import render_sweep_page
-from splitbrain.engine.store.sweep_file import SWEEP_FILE, Outcome, Point, Sweep, Trial, Try
+from splitbrain.engine.store.sweep_file import (
+    SWEEP_FILE,
+    Outcome,
+    Point,
+    Sweep,
+    Trial,
+    Try,
+)
+from splitbrain.search.sweep.earlier_sweeps import EarlierSweeps
 from splitbrain.search.sweep.kind import PointKind, Probe
 from splitbrain.search.sweep.lanes import Lanes
+from splitbrain.search.sweep.omissions import CHECKED, list_omissions
 from splitbrain.search.sweep.processes import Isolation, Processes, Session
 from splitbrain.search.sweep.recordings import Baseline, record_baseline
 from splitbrain.search.sweep.repeats import TrialQueue, add_up
@@ -33,11 +42,15 @@ from splitbrain.util.private_folder import hand_over
 
 _LEAST_PATIENCE_S = 120.0
 _PATIENCE_IN_PLAIN_RUNS = 5
+_LEAST_GRACE_S = 10.0
+_GRACE_IN_RECORDINGS = 3
+"""After the budget, a try may go on until it is older than this, and those seconds."""
 _HOPELESS_TRIALS = 3
+_TOO_LATE = "the time was over before the first trial; raise --splitbrain-sweep-for"
+_UNFINISHED = "the sweep has not ended"
 _SECRET_NAME = "names a point by a password, and no point has such a name any more"
 _ACCEPT_AGAIN = "delete it from its file, accept the finding again, and change the password"
 _SELECT_AGAIN = "remove that word or take the name from a whole sweep, and change the password"
-_JUDGED = (Outcome.SURVIVED, Outcome.GAVE_UP, Outcome.SECOND_ATTEMPT, Outcome.FAILED, Outcome.FLAKY)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,10 +64,14 @@ class SweepRequest:
     isolations: Sequence[Isolation]
     """Those that the test's cluster allows, the quickest first."""
     make_session: Callable[[Isolation], Session]
-    make_command: Callable[[str], str]
-    """Returns the shell command that repeats the trial of a name."""
+    make_command: Callable[[bool, str], str]
+    """Returns the shell command that repeats the trial of a name. It is first told whether the
+    test's id changes from session to session."""
     plain_s: float
     accepted: Sequence[AcceptedFinding] = ()
+    earlier: Sequence[Sweep] = ()
+    """The stored sweeps of this test, the latest first."""
+    not_swept: Sequence[str] = ()
     budget_s: float = math.inf
     job_count: int | None = None
 
@@ -97,22 +114,40 @@ class Sweeper:
         self._has_failed = threading.Event()
         self._points: list[Point] = []
         self._trials: list[Trial] = []
-        self._not_swept: list[str] = []
+        self._gaps: dict[str, str] = {}
+        self._not_swept = [*request.not_swept]
+        self._earlier = EarlierSweeps(request.earlier)
+        self._make_command = partial(request.make_command, False)
+        self._recording_s = 0.0
+        """How long the longest run without a fault has taken."""
+        self._grace_until_s = -math.inf
         self._warnings: list[str] = []
 
     def sweep(self) -> Sweep:
-        """Return the result, which is also stored. After an interruption it is partial."""
+        """Return the result, which is also stored. After an interruption it is unknown."""
         problem = self._record_and_try()
         if self._listener.is_interrupted():
             problem = "the sweep was interrupted"
-        sweep = mask_struct(self._describe(problem or self._find_problem()))
+        sweep = self._describe(problem or self._find_problem())
+        is_empty = problem is None and not (self._trials or self._gaps)
+        sweep = self._store(structs.replace(sweep, is_empty=is_empty), has_page=True)
 
         folder = self._request.folder
-        (folder / SWEEP_FILE).write_bytes(msgspec.json.encode(sweep))
-        (folder / "report.html").write_text(render_sweep_page(sweep), "utf-8", "replace")
         # Until now, the processes of tries have required folders of their own user.
         for path in (*folder.glob("*/"), *folder.glob("*/*/")):
             hand_over(path)
+        return sweep
+
+    def _store(self, sweep: Sweep, *, has_page: bool) -> Sweep:
+        """Write the result so that a kill cannot tear it, and return it without secrets."""
+        sweep = mask_struct(sweep)
+        files = {SWEEP_FILE: msgspec.json.encode(sweep)}
+        if has_page:  # it takes longer than a quick trial
+            files["report.html"] = render_sweep_page(sweep).encode(errors="replace")
+        for name, data in files.items():
+            unfinished = self._request.folder / f".{name}"
+            unfinished.write_bytes(data)
+            unfinished.replace(self._request.folder / name)
         return sweep
 
     def _record_and_try(self) -> str | None:
@@ -130,7 +165,7 @@ class Sweeper:
                 baseline = record_baseline(self._kinds, template, run_jobs)
                 if self._is_stopped():
                     shutil.rmtree(recordings, ignore_errors=True)
-                    return "the time was over before the first trial; raise --splitbrain-sweep-for"
+                    return _TOO_LATE
                 if isinstance(baseline, Baseline):
                     if failure is not None and isolation is Isolation.TURNS:
                         self._warnings.append(
@@ -152,8 +187,18 @@ class Sweeper:
         )
 
     def _is_stopped(self) -> bool:
-        is_late = time.monotonic() - self._began_s > self._request.budget_s
-        return is_late or self._listener.is_interrupted() or self._has_failed.is_set()
+        """Return whether the tries that are running must end."""
+        is_overdue = self._is_late() and time.monotonic() > self._grace_until_s
+        return is_overdue or self._is_abandoned()
+
+    def _may_begin(self, queue: TrialQueue) -> bool:
+        return bool(queue.waiting) and not (self._is_late() or self._is_abandoned())
+
+    def _is_late(self) -> bool:
+        return time.monotonic() - self._began_s > self._request.budget_s
+
+    def _is_abandoned(self) -> bool:
+        return self._listener.is_interrupted() or self._has_failed.is_set()
 
     @contextmanager
     def _opening_lanes(self, processes: Processes) -> Iterator[Lanes[Any]]:
@@ -176,7 +221,10 @@ class Sweeper:
 
     def _run_jobs(self, processes: Processes, parent: Path, jobs: Sequence[Job]) -> list[Testimony]:
         def run(index: int) -> tuple[int, Testimony]:
-            return index, processes.run(jobs[index], self._make_folder(parent), self._is_stopped)
+            began_s = time.monotonic()
+            testimony = processes.run(jobs[index], self._make_folder(parent), self._is_stopped)
+            self._recording_s = max(self._recording_s, time.monotonic() - began_s)
+            return index, testimony
 
         waiting = deque(range(len(jobs)))
         results: dict[int, Testimony] = {}
@@ -196,31 +244,34 @@ class Sweeper:
             self._points += survey.points
             self._trials += survey.trials
             self._not_swept += survey.not_swept
+            self._gaps |= survey.gaps
             kinds += [kind] * len(survey.trials)
         self._not_swept += baseline.not_swept
+        self._make_command = partial(self._request.make_command, baseline.has_other_id)
         return kinds
 
     def _try_all(self, processes: Processes, baseline: Baseline, kinds: list[PointKind]) -> None:
         make_folder = partial(self._make_folder, self._request.folder / "tries")
-        make_command = self._request.make_command
+        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self._recording_s
 
         def perform(index: int) -> tuple[int, Try | None, Path]:
             began_s = time.monotonic()
             folder = make_folder()
             bench = _Bench(
-                folder, self._is_stopped, processes, baseline.job, make_folder, make_command
+                folder, self._is_stopped, processes, baseline.job, make_folder, self._make_command
             )
             result = kinds[index].perform(self._trials[index], bench)
-            if self._is_stopped():  # then its end says nothing about the system
-                result = Try(outcome=Outcome.NOT_TRIED)
             took_s = time.monotonic() - began_s
+            if self._is_stopped():
+                result = self._describe_stopped(result)
             return index, result and structs.replace(result, duration_s=took_s), folder
 
-        queue = TrialQueue(len(self._trials))
+        queue = TrialQueue(self._earlier.order(self._trials, self._points))
         with self._opening_lanes(processes) as lanes:
-            sweep = self._describe(None)
-            while lanes.running_count or (queue.waiting and not self._is_stopped()):
-                while queue.waiting and not self._is_stopped() and lanes.has_room():
+            sweep = self._describe(_UNFINISHED)
+            while lanes.running_count or self._may_begin(queue):
+                while self._may_begin(queue) and lanes.has_room():
+                    self._grace_until_s = time.monotonic() + grace_s
                     lanes.start(partial(perform, queue.waiting.popleft()))
                 for (index, result, folder), is_overloaded in lanes.collect():
                     if result is None:
@@ -230,13 +281,21 @@ class Sweeper:
                     self._add(index, structs.replace(result, was_overloaded=is_overloaded), folder)
                     if queue.end_try(index, self._trials[index].tries):
                         self._conclude(index)
-                        sweep = self._describe(None)
+                        earlier, sweep = sweep, self._describe(_UNFINISHED)
+                        self._store(sweep, has_page=len(sweep.findings) > len(earlier.findings))
                 queue.resume(is_idle=not lanes.running_count)
-                if self._is_hopeless(sweep):
+                if self._is_hopeless():
                     queue.waiting.clear()
                 self._listener.show(sweep)
         for index in queue.list_open():
             self._conclude(index)
+
+    def _describe_stopped(self, result: Try | None) -> Try:
+        """Return the result of a try that the sweep has ended, in place of its own."""
+        if self._is_abandoned():
+            return Try(outcome=Outcome.NOT_TRIED)
+        text = "it was hanging when the time was over; raise --splitbrain-sweep-for"
+        return Try(outcome=Outcome.UNKNOWN, text=text, output=result and result.output)
 
     def _check_names(self) -> str | None:
         """Warn of accepted trials with a secret in their name. Return a problem for chosen ones."""
@@ -252,15 +311,18 @@ class Sweeper:
             return f"the mark or --splitbrain-sweep {_SECRET_NAME}: {_SELECT_AGAIN}"
         return None
 
-    def _is_hopeless(self, sweep: Sweep) -> bool:
+    def _is_hopeless(self) -> bool:
         """Return whether the first trials were all unknown, as when faults cannot work here."""
-        has_judged = any(outcome in sweep.counts for outcome in _JUDGED)
-        return not has_judged and sweep.counts.get(Outcome.UNKNOWN, 0) >= _HOPELESS_TRIALS
+        unknown = [it for it in self._trials if it.outcome is Outcome.UNKNOWN]
+        # A final try has had its fault, and the next trial may well find something.
+        is_often = sum(not it.tries[-1].is_final for it in unknown) >= _HOPELESS_TRIALS
+        return is_often and all(trial.outcome not in CHECKED for trial in self._trials)
 
     def _add(self, index: int, result: Try, folder: Path) -> None:
-        """Add a try to its trial. Only the first that has failed or is unknown keeps its files."""
+        """Add a try to its trial. Of those that fail alike, only the first keeps its files."""
         trial = self._trials[index]
-        is_first = all(earlier.outcome is not result.outcome for earlier in trial.tries)
+        earlier = {(it.outcome, it.symptom, it.statement) for it in trial.tries}
+        is_first = (result.outcome, result.symptom, result.statement) not in earlier
         if is_first and result.outcome in (Outcome.FAILED, Outcome.UNKNOWN):
             run, output, files = map(self._make_relative, (result.run, result.output, result.files))
         else:
@@ -286,31 +348,28 @@ class Sweeper:
         """Return why the sweep must not pass, even if it has no finding."""
         if not self._points:
             why = ": nobody talks to a node, or changes its data files"
-            if self._not_swept:
+            if self._not_swept or self._gaps:
                 why = "; see what was not swept"
             return f"the test has no point to sweep{why}"
         if not self._trials:
             return "no trial matches the selection; the page lists the test's points"
-        for trial in self._trials:
-            if trial.outcome is Outcome.UNKNOWN:
-                last = next(it for it in trial.tries if it.outcome is Outcome.UNKNOWN)
-                return f"{trial.name} could not be judged: {last.text}"
-            if trial.name in self._request.selection.named_trials and trial.outcome not in _JUDGED:
-                return f"{trial.name} was {trial.outcome}; a whole sweep lists the test's points"
-        if all(trial.outcome not in _JUDGED for trial in self._trials):
-            return "no trial has reached its point, or ended in time"
+        if all(trial.outcome is Outcome.NOT_TRIED for trial in self._trials):
+            return _TOO_LATE
+        if all(trial.outcome not in CHECKED for trial in self._trials):
+            return "no trial was checked"
         return None
 
     def _describe(self, problem: str | None) -> Sweep:
         request = self._request
         points, trials = [*self._points], [*self._trials]
+        findings = list_findings(request.test, points, trials, request.accepted, self._make_command)
         return Sweep(
             test=request.test,
             points=points,
             trials=trials,
-            findings=list_findings(
-                request.test, points, trials, request.accepted, request.make_command
-            ),
+            findings=[*map(self._earlier.mark, findings)],
+            omissions=list_omissions(request.test, trials, self._gaps, request.accepted),
+            gone=self._earlier.list_gone(trials),
             not_swept=[*self._not_swept],
             warnings=[*self._warnings],
             problem=problem,

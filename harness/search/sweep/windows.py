@@ -11,11 +11,21 @@ import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
 
 from splitbrain.engine.findings.accepted import AcceptedFinding, find_accepted_trial
-from splitbrain.engine.store.sweep_file import Finding, Outcome, Point, Trial
+from splitbrain.engine.store.sweep_file import PASSED, Finding, Outcome, Point, Trial, Try
 
-_PASSED = (Outcome.SURVIVED, Outcome.GAVE_UP, Outcome.SECOND_ATTEMPT)
+
+class _Likeness(NamedTuple):
+    """What the failures of one finding have in common."""
+
+    accepted: str | None
+    symptom: str
+    line: str
+    statement: str
+    parties: tuple[str, ...]
+    cause: str
 
 
 def list_findings(
@@ -27,18 +37,21 @@ def list_findings(
 ) -> list[Finding]:
     """Return the findings, the accepted ones last. make_command: takes the name of a trial."""
     by_name = {point.name: point for point in points}
-    alike = defaultdict(list)
+    alike: dict[_Likeness, list[Trial]] = defaultdict(list)
+    failures = {}
     for trial in trials:
         if trial.outcome is Outcome.FAILED:
-            failure = trial.failures[0]
-            entry = find_accepted_trial(accepted, test, trial.name, failure.symptom)
-            parties = () if failure.cause else _identify_parties(by_name[trial.point])
-            reason = None if entry is None else entry.reason
-            alike[reason, failure.symptom, failure.line, parties, failure.cause].append(trial)
+            it, reason = _choose_failure(trial, test, accepted)
+            failures[trial.name] = it
+            parties = () if it.cause else _identify_parties(by_name[trial.point])
+            alike[_Likeness(reason, it.symptom, it.line, it.statement, parties, it.cause)] += [
+                trial
+            ]
 
     findings = []
-    for (reason, symptom, _, parties, cause), failed in alike.items():
-        of_parties = [point for point in points if _identify_parties(point) == parties]
+    for likeness, failed in alike.items():
+        cause = likeness.cause
+        of_parties = [point for point in points if _identify_parties(point) == likeness.parties]
         in_order = sorted(failed, key=lambda it: points.index(by_name[it.point]))
         for window in [in_order] if cause else _split(failed, of_parties, trials):
             example = max(
@@ -50,17 +63,29 @@ def list_findings(
                 ),
             )
             finding = Finding(
-                name=_name_finding(test, symptom, window[0]),
+                name=name_finding(test, likeness.symptom, window[0].name),
                 trials=[trial.name for trial in window],
                 example=example.name,
-                failure=example.failures[0],
+                failure=failures[example.name],
                 rate=example.rate,
                 repeat=make_command(example.name),
                 found_after_s=min(trial.ended_after_s for trial in window),
-                accepted=reason,
+                accepted=likeness.accepted,
             )
             findings.append(finding)
     return sorted(findings, key=lambda finding: finding.accepted is not None)
+
+
+def _choose_failure(
+    trial: Trial, test: str, accepted: Sequence[AcceptedFinding]
+) -> tuple[Try, str | None]:
+    """Return a failed try, and why it is accepted. One that is not accepted goes first."""
+    entries = [
+        find_accepted_trial(accepted, test, trial.name, failure.symptom, failure.statement)
+        for failure in trial.failures
+    ]
+    failure, entry = min(zip(trial.failures, entries, strict=True), key=lambda it: bool(it[1]))
+    return failure, entry and entry.reason
 
 
 def _identify_parties(point: Point) -> tuple[str, ...]:
@@ -72,7 +97,7 @@ def _split(
 ) -> Iterator[list[Trial]]:
     """Yield the windows of some failures that are alike, each in the order of its points."""
     faults = {trial.fault for trial in failed}
-    safe_points = {it.point for it in trials if it.fault in faults and it.outcome in _PASSED}
+    safe_points = {it.point for it in trials if it.fault in faults and it.outcome in PASSED}
     window: list[Trial] = []
     for point in points:
         if here := [trial for trial in failed if trial.point == point.name]:
@@ -84,8 +109,8 @@ def _split(
         yield window
 
 
-def _name_finding(test: str, symptom: str, first: Trial) -> str:
+def name_finding(test: str, symptom: str, first_trial: str) -> str:
     """Return a name such as "timeout-3fa1", which the next sweep will give it too."""
-    digest = hashlib.sha256(f"{test} {first.name}".encode(errors="replace")).hexdigest()[:4]
-    words = re.sub(r"(?<=[a-z])(?=[A-Z])", "-", symptom).lower()
+    digest = hashlib.sha256(f"{test} {first_trial}".encode(errors="replace")).hexdigest()[:4]
+    words = re.sub(r"(?<=[a-z])(?=[A-Z])| ", "-", symptom).lower()
     return f"{words}-{digest}"

@@ -17,6 +17,7 @@ from splitbrain.search.sweep import witness
 from splitbrain.search.sweep.files import Files
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.messages import Messages
+from splitbrain.search.sweep.omissions import list_omissions
 from splitbrain.search.sweep.recordings import record_baseline
 from splitbrain.search.sweep.repeats import add_up, count_further_tries
 from splitbrain.search.sweep.selection import Selection
@@ -33,6 +34,8 @@ TRIES = {
     "O": Try(outcome=Outcome.FAILED, symptom="timeout", was_overloaded=True),
     "a": Try(outcome=Outcome.FAILED, symptom="no-recovery", cause="reply-lost@w/c"),
     "b": Try(outcome=Outcome.FAILED, symptom="no-recovery", cause="reply-lost@w/b"),
+    "A": Try(outcome=Outcome.FAILED, symptom="assertion", statement="assert paid == 1"),
+    "B": Try(outcome=Outcome.FAILED, symptom="assertion", statement="assert others"),
     "C": Try(outcome=Outcome.FAILED, symptom="lost-write", is_certain=True),
 }
 
@@ -84,7 +87,8 @@ def make_sweep(*rows, accepted=()):
         fault = "".join(fault) or "reply-lost"
         trials.append(Trial(fault=fault, point=name, outcome=add_up(tries), tries=tries))
     findings = list_findings(TEST, points, trials, accepted, lambda name: f"pytest {name}")
-    return Sweep(test=TEST, points=points, trials=trials, findings=findings)
+    omissions = list_omissions(TEST, trials, {}, accepted)
+    return Sweep(test=TEST, points=points, trials=trials, findings=findings, omissions=omissions)
 
 
 def list_windows(*rows):
@@ -143,19 +147,29 @@ def test_the_report_has_the_window_and_its_most_reliable_trial(tmp_path):
         "  until  w -> db  w/b: request lost",
         "  repeat pytest request-lost@w/b",
     ]
-    assert "not reached: reply-lost@w/d" in lines
+    assert any(line.startswith("not reached: reply-lost@w/d: the point") for line in lines)
     assert "\x1b" not in "".join(lines)
 
 
-def test_accepting_covers_only_that_symptom_at_those_points(tmp_path):
-    sweep = make_sweep("w/a F", "w/b F")
+def accept_first_finding(sweep, tmp_path):
     (tmp_path / "sweeps" / "it").mkdir(parents=True)
     (tmp_path / "sweeps" / "it" / "sweep.json").write_bytes(msgspec.json.encode(sweep))
     file = tmp_path / "accepted.toml"
     words = [sweep.findings[0].name, "--reason", "known", "--store", tmp_path, "--accepted", file]
     assert CliRunner().invoke(accept, [*map(str, words)]).exit_code == 0
+    return read_accepted(file)
 
-    accepted = read_accepted(file)
+
+@pytest.mark.parametrize(
+    ("letters", "verdict"), [("AAA", "valid"), ("B", "invalid"), ("AAB", "invalid")]
+)
+def test_accepting_covers_only_that_assertion(tmp_path, letters, verdict):
+    accepted = accept_first_finding(make_sweep("w/a A"), tmp_path)
+    assert make_sweep(f"w/a {letters}", accepted=accepted).verdict == verdict
+
+
+def test_accepting_covers_only_that_symptom_at_those_points(tmp_path):
+    accepted = accept_first_finding(make_sweep("w/a F", "w/b F"), tmp_path)
     assert make_sweep("w/a F", "w/b F", accepted=accepted).status is Status.VALID
     assert make_sweep("w/a F", "w/c F", accepted=accepted).status is Status.INVALID
     assert make_sweep("w/a E", accepted=accepted).status is Status.INVALID

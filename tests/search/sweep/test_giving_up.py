@@ -219,3 +219,50 @@ def test_in_last_words_the_class_of_a_driver_counts_whatever_its_message():
     assert is_text_of_connection_error("EOFError")
     assert not is_text_of_connection_error("ValueError: bad ConnectionError.name")
     assert not is_text_of_connection_error("psycopg.OperationalError: deadlock detected")
+
+
+def make_error(name, base, *arguments):
+    """Return an error of a driver whose own `ConnectionError` is not Python's."""
+    return type(name, (type(base, (Exception,), {}),), {})(*arguments)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        make_error("AuthenticationError", "ConnectionError", "refused"),
+        make_error("MaxConnectionsError", "ConnectionError"),
+        make_error("ConnectionError", "RedisError", "Too many connections"),
+        make_error("PoolTimeout", "TransportError"),
+        make_error("NotAllowed", "ConnectionError", "attempt to reuse consumer tag"),
+        make_error("InterfaceError", "Error", "the cursor is closed"),
+        make_error("InterfaceError", "Error", "another operation is in progress"),
+        make_error("OperationalError", "Error", 'connection failed: database "x" does not exist'),
+        type("RpcError", (Exception,), {"code": 14})(),
+    ],
+)
+def test_the_base_class_of_a_driver_does_not_cover_its_other_errors(error):
+    assert not is_connection_error(error)
+
+
+@pytest.mark.parametrize(
+    ("error", "is_hint"),
+    [
+        (EOFError("Compressed file ended before the end-of-stream marker"), True),
+        (make_error("BusyLoadingError", "ConnectionError", "loading"), True),
+        (make_error("InterfaceError", "Error", 0, ""), True),
+        (catch(raise_from, AppError(), EOFError()), True),
+        (catch(receive), False),
+        (make_error("ConnectionError", "RedisError", "no. 7"), False),
+        (make_error("StreamLost", "ConnectionError", "Connection to n1 was closed"), False),
+        (OperationalError("FATAL: the database system is starting up"), False),
+        (AppError("Unable to complete", {"n1": catch(receive)}), False),
+    ],
+)
+def test_a_mere_hint_does_not_count_once_a_node_has_answered(error, is_hint):
+    assert is_connection_error(error)
+    assert is_connection_error(error, has_reply_since=True) is not is_hint
+
+
+def test_a_daemon_may_not_end_over_its_login():
+    assert not is_text_of_connection_error("redis.exceptions.MaxConnectionError: no. 7")
+    assert not is_text_of_connection_error("redis.exceptions.ConnectionError: invalid password")

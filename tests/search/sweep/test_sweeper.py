@@ -1,14 +1,18 @@
 """A whole sweep without processes or hosts: its repeats, its files, and when it must not pass."""
 
+import shutil
 from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
+from click.testing import CliRunner
 
+from splitbrain.cli.accept import accept
 from splitbrain.core.errors import UsageError
 from splitbrain.core.findings import Trigger
-from splitbrain.engine.findings.accepted import AcceptedFinding
-from splitbrain.engine.store.sweep_file import Outcome, Point, Trial, Try
+from splitbrain.engine.findings.accepted import AcceptedFinding, read_accepted
+from splitbrain.engine.report.sweep_text import describe_sweep, explain_doubt, summarize_sweep
+from splitbrain.engine.store.sweep_file import Outcome, Point, Trial, Try, read_sweep
 from splitbrain.search.sweep import selection, sweeper, witness
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.processes import Isolation
@@ -81,7 +85,7 @@ def sweep(tmp_path, monkeypatch):
             selection=selection.Selection.parse([selector]),
             isolations=(Isolation.FORK, Isolation.TURNS),
             make_session=Mock(),
-            make_command=str,
+            make_command=lambda _has_other_id, trial: trial,
             plain_s=1.0,
             job_count=1,
         )
@@ -135,17 +139,76 @@ def test_a_sweep_that_could_not_look_does_not_say_that_nothing_happens(sweep):
     [
         ({}, "all", "has no point to sweep"),
         ({"a": SURVIVED}, "cut@b*", "no trial matches the selection"),
-        ({"a": SURVIVED, "b": UNKNOWN}, "all", "cut@b could not be judged: no proof"),
-        ({"a": NOT_REACHED}, "all", "no trial has reached its point"),
-        ({"a": SURVIVED}, "cut@a,cut@b", "cut@b was not"),
+        ({"a": SURVIVED, "b": UNKNOWN}, "all", "not checked: cut@b"),
+        ({"a": NOT_REACHED}, "all", "no trial was checked"),
+        ({"a": SURVIVED}, "cut@a,cut@b", "not checked: cut@b"),
+        ({"a": SURVIVED, "b": NOT_REACHED}, "all", "not checked: cut@b"),
+        ({"a": SURVIVED, "b": Try(outcome=Outcome.SKIPPED)}, "all", "not checked: cut@b"),
     ],
 )
 def test_a_sweep_that_could_not_have_failed_does_not_pass(sweep, results, selector, problem):
-    assert problem in sweep(Kind(results), selector).problem
+    result = sweep(Kind(results), selector)
+    assert result.verdict == "unknown"
+    assert problem in explain_doubt(result)
+    assert result.is_empty == (not result.trials)
 
 
-def test_a_point_that_was_not_reached_is_no_problem_unless_it_was_named(sweep):
-    assert sweep(Kind({"a": SURVIVED, "b": NOT_REACHED})).problem is None
+def test_a_timeout_that_comes_once_is_no_pass(sweep):
+    class Racy(Kind):
+        def perform(self, trial, bench):
+            result = super().perform(trial, bench)
+            return result if self.tried.count("b") < 2 else SURVIVED
+
+    result = sweep(Racy({"a": SURVIVED, "b": FAILED}))
+    (omission,) = result.omissions
+    assert (result.verdict, omission.symptom) == ("unknown", "flaky")
+    assert omission.text.startswith("failed 1 of 6 times")
+    assert omission.output is not None
+
+
+def test_a_gap_and_an_unchecked_trial_can_each_be_accepted(sweep, tmp_path):
+    class Gappy(Kind):
+        def survey(self, recordings):
+            return replace(super().survey(recordings), gaps={"n1/io_uring": "n1 uses io_uring"})
+
+    folder, file = tmp_path / "sweeps" / "it", tmp_path / "accepted.toml"
+    folder.mkdir(parents=True)
+
+    def sweep_again(**results):
+        shutil.rmtree(folder / "tries", ignore_errors=True)
+        accepted = read_accepted(file) if file.exists() else ()
+        return sweep(Gappy({"a": SURVIVED, **results}), folder=folder, accepted=accepted)
+
+    for symptom in ("gap", "not reached"):
+        result = sweep_again(b=NOT_REACHED)
+        omission = next(it for it in result.omissions if it.accepted is None)
+        assert (result.verdict, omission.symptom) == ("unknown", symptom)
+        assert any(f"accept {omission.name} " in line for line in describe_sweep(result, folder))
+        words = [omission.name, "--reason", "known", "--store", tmp_path, "--accepted", file]
+        assert CliRunner().invoke(accept, [*map(str, words)]).exit_code == 0
+
+    assert sweep_again(b=NOT_REACHED).verdict == "valid"
+    assert sweep_again(b=UNKNOWN).verdict == "unknown"
+    assert sweep_again(c=NOT_REACHED).verdict == "unknown"
+    assert sweep_again(a=NOT_REACHED).verdict == "unknown"
+
+
+def test_a_gap_is_not_nothing_to_sweep(sweep):
+    kind = Kind({})
+    kind.survey = lambda _: Survey([], [], gaps={"n1/io_uring": "n1 uses io_uring"})
+    assert not sweep(kind).is_empty
+
+
+def test_what_is_stored_meanwhile_has_the_findings_and_never_passes(sweep, tmp_path):
+    class Watched(Kind):
+        def perform(self, trial, bench):
+            if self.tried and trial.point not in self.tried:
+                stored.append((read_sweep(tmp_path).verdict, (tmp_path / "report.html").exists()))
+            return super().perform(trial, bench)
+
+    stored = []
+    sweep(Watched({"a": SURVIVED, "b": FAILED, "c": SURVIVED}))
+    assert stored == [("unknown", False), ("invalid", True)]
 
 
 @pytest.mark.parametrize(("first", "last"), [(UNKNOWN, "c"), (SURVIVED, "e")])
@@ -255,19 +318,63 @@ def test_a_run_in_a_store_of_the_tests_own_keeps_its_path(sweep):
     assert sweep(Storing({"a": FAILED})).findings[0].failure.run == "/store/run"
 
 
-def test_times_count_from_the_start_and_the_budget_ends_the_trials(sweep, monkeypatch):
+@pytest.fixture
+def make_slow(monkeypatch):
+    """Makes a kind whose tries take ten seconds. That at the point "hangs" waits to be stopped."""
+
     class Slow(Kind):
         def perform(self, trial, bench):
             clock.now_s += 10
+            while trial.point == "hangs" and not bench.is_stopped():
+                clock.now_s += 1
             return super().perform(trial, bench)
 
     clock = Mock(now_s=1000.0, monotonic=lambda: clock.now_s)
     monkeypatch.setattr(sweeper, "time", clock)
-    result = sweep(Slow({"a": SURVIVED, "b": FAILED, "c": SURVIVED}), budget_s=25.0)
+    return Slow
+
+
+def test_a_sweep_that_its_budget_ends_is_partial_everywhere(sweep, make_slow, tmp_path):
+    result = sweep(make_slow(dict.fromkeys("abc", SURVIVED)), budget_s=15.0)
+    assert describe_sweep(result, tmp_path)[:2] == [
+        "partial: the time was over with 1 of 3 trials left",
+        "3 points, 3 trials: 2 survive, 1 not tried",
+    ]
+    entry = summarize_sweep(result, tmp_path)
+    assert (entry.verdict, entry.is_as_expected) == ("partial", False)
+    assert '<p class="badge">partial</p>' in (tmp_path / "report.html").read_text()
+
+
+def test_a_try_that_hangs_when_the_budget_ends_is_unknown(sweep, make_slow, tmp_path):
+    result = sweep(make_slow(dict.fromkeys(("a", "hangs", "c"), SURVIVED)), budget_s=60.0)
+    (omission,) = result.omissions
+    assert (result.verdict, omission.subjects) == ("unknown", ["cut@hangs"])
+    assert (tmp_path / omission.output).read_text() == "hangs"
+
+
+def test_sweeps_with_a_budget_go_on_from_each_other(sweep, make_slow, tmp_path):
+    earlier = []
+
+    def go_on(budget_s=15.0, **changes):
+        kind = make_slow(dict.fromkeys("abcde", SURVIVED) | changes)
+        shutil.rmtree(tmp_path / "tries", ignore_errors=True)
+        earlier.insert(0, sweep(kind, budget_s=budget_s, earlier=[*earlier]))
+        return "".join(kind.tried), [it.is_known for it in earlier[0].findings], earlier[0].gone
+
+    assert go_on() == ("ab", [], [])
+    assert go_on() == ("cd", [], [])
+    assert go_on(e=FAILED) == ("ee", [False], [])
+    assert go_on(e=FAILED) == ("ee", [True], [])
+    assert go_on(budget_s=35.0) == ("eabc", [], [f"{earlier[1].findings[0].name}: no job"])
+    assert go_on(new=SURVIVED) == ("newd", [], [])
+
+
+def test_times_count_from_the_start_and_the_budget_ends_the_trials(sweep, make_slow):
+    result = sweep(make_slow({"a": SURVIVED, "b": FAILED, "c": SURVIVED}), budget_s=25.0)
 
     first, second, third = result.trials
     assert (first.tries[0].duration_s, first.ended_after_s, result.duration_s) == (10, 10, 30)
-    assert (second.outcome, second.rate) == (Outcome.FAILED, "1 of 1 times")
+    assert (second.outcome, second.rate) == (Outcome.FAILED, "2 of 2 times")
     assert (third.outcome, result.problem) == (Outcome.NOT_TRIED, None)
 
 

@@ -19,6 +19,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, field
 
 from splitbrain.engine.controller.background import in_background
+from splitbrain.util.own_polls import call_as_own_poll
 
 ANSWER_S = 0.5
 """How long one poll waits for an answer."""
@@ -66,7 +67,7 @@ class LeaderQueries:
         return ()
 
     def _send(self) -> None:
-        query = _Query(in_background(self.query, "leader query"))
+        query = _Query(in_background(lambda: call_as_own_poll(self.query), "leader query"))
 
         def note_time(_answer: object) -> None:
             query.answered_s = time.monotonic()

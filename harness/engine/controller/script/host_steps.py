@@ -9,7 +9,7 @@ Methods that return `Waiting` yield whenever they have to wait, so that the sche
 import shlex
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from functools import partial
@@ -60,6 +60,8 @@ exit $status
 """
 """`timeout` leads a process group, passes SIGTERM on to it, and sends SIGKILL 3 s later. It also
 ends the command if the controller has died. Processes that outlive the command get two seconds."""
+_OUTLIVING = ("sh", "-c", '"$@"; exit $?', "sh")
+"""Runs a command, and has a status even if that is killed."""
 _STOPPER = 'kill -TERM "$(cat "$1")"'
 
 
@@ -191,13 +193,16 @@ class HostSteps:
         return Answer(text, value=Parcel.pack(bytes(data), self.folder))
 
     def _run(self, step: RunCommand) -> Answer:
-        completed = self.cluster.run_for_test(
-            step.node,
-            step.argv,
-            stdin=step.stdin.unpack(self.folder),
-            timeout_s=step.timeout_s * self.pacer.pace,
-            check=False,  # the error would lack the output
-        )
+        try:
+            completed = self.cluster.run_for_test(
+                step.node,
+                self._make_killable(step.argv, _OUTLIVING),
+                stdin=step.stdin.unpack(self.folder),
+                timeout_s=step.timeout_s * self.pacer.pace,
+                check=False,  # the error would lack the output
+            )
+        except RemoteError as lost:
+            raise lost.for_command(step.argv) from lost
         output = quote_command(step.node, step.argv, completed)
         status = completed.exit_status
         if step.check and status != 0:
@@ -213,10 +218,11 @@ class HostSteps:
         host = self.cluster.host(step.node)
         record = f"/tmp/splitbrain-command-{uuid.uuid4().hex}"
         limit_s = step.timeout_s * self.pacer.pace
+        argv = self._make_killable(step.argv)
         run = partial(
             self.cluster.run_for_test,
             step.node,
-            ("sh", "-c", _WRAPPER, "background", record, f"{limit_s:f}", *step.argv),
+            ("sh", "-c", _WRAPPER, "background", record, f"{limit_s:f}", *argv),
             stdin=step.stdin.unpack(self.folder),
             timeout_s=limit_s + STOP_LIMIT_S * self.pacer.pace,
             check=False,
@@ -226,6 +232,11 @@ class HostSteps:
         self._commands[step.id] = command
         yield from await_thread(command.await_start)
         return Answer(f"began on {step.node}")
+
+    def _make_killable(self, argv: Sequence[str], parent: Sequence[str] = ()) -> Sequence[str]:
+        """Return a command that dies with its node, if a fault at a message can kill that."""
+        taps = self.cluster.taps
+        return (*parent, *taps.mark_command(argv)) if taps and taps.is_running() else argv
 
     def _await(self, step: AwaitCommand) -> Waiting[Answer]:
         if step.command not in self._commands:

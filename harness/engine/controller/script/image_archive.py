@@ -27,6 +27,12 @@ def _add(archive: tarfile.TarFile, file: StoredFile, contents: Mapping[str, byte
     member = tarfile.TarInfo(file.path.lstrip("/"))
     member.mode, member.mtime = file.mode & 0o777, int(time.time())
     member.uid, member.gid = file.owner
+    if file.times_ns is not None:
+        member.mtime = file.times_ns[1] / 1e9
+    member.pax_headers = {
+        f"SCHILY.xattr.{name}": value.decode(errors="surrogateescape")
+        for name, value in file.xattrs
+    }
     with tempfile.TemporaryFile() as content:
         if file.same_as is not None:
             member.type, member.linkname = tarfile.LNKTYPE, file.same_as.lstrip("/")

@@ -28,6 +28,7 @@ from splitbrain.engine.controller.optional_probes import GaveUpError, OptionalPr
 from splitbrain.engine.controller.script.leaders import Leaders
 from splitbrain.user_code.role_systems import reports_settling
 from splitbrain.user_code.tracebacks import error_text
+from splitbrain.util.own_polls import call_as_own_poll
 
 POLL_S = 0.05
 """The pause between two questions to the nodes."""
@@ -161,7 +162,7 @@ class NodeSteps:
 
     def _ask_unsettled(self, probe: Probe) -> str | None:
         try:
-            return probe(self.experiment.cluster.topology.without(self.stopped))
+            return call_as_own_poll(probe, self.experiment.cluster.topology.without(self.stopped))
         except PluginError, GaveUpError:
             raise
         except Exception as error:  # noqa: BLE001 - the system's own code, during a fault

@@ -16,8 +16,13 @@ from splitbrain.engine.report.page.sweep_diagram import (
     name_fault,
     write_lane_styles,
 )
-from splitbrain.engine.report.sweep_text import find_window_ends, name_parties
-from splitbrain.engine.store.sweep_file import Finding, Sweep
+from splitbrain.engine.report.sweep_text import (
+    describe_omission,
+    explain_doubt,
+    find_window_ends,
+    name_parties,
+)
+from splitbrain.engine.store.sweep_file import Finding, Omission, Sweep
 from splitbrain.util.plurals import count_text
 
 
@@ -34,15 +39,27 @@ def render_sweep_page(sweep: Sweep) -> str:
         style=asset(__package__, "style.css", "test.css", "sweep.css")
         + write_lane_styles(diagrams),
         status=sweep.status.value,
+        verdict=sweep.verdict,
         name=UNICODE.text(name or file, TEXT_LIMIT),
         file=UNICODE.text(file, TEXT_LIMIT) if name else "",
-        problem=UNICODE.text(sweep.problem or "", TEXT_LIMIT),
+        problem=UNICODE.text(explain_doubt(sweep), TEXT_LIMIT),
         facts=facts,
         counts=list_counts(sweep.trials),
         findings=sorted(findings, key=lambda finding: finding["accepted"] is not None),
+        omissions=[_describe_omission(omission) for omission in sweep.omissions],
+        gone=[UNICODE.text(text, TEXT_LIMIT) for text in sweep.gone],
         not_swept=[UNICODE.text(text, TEXT_LIMIT) for text in sweep.not_swept],
         diagrams=diagrams,
     )
+
+
+def _describe_omission(omission: Omission) -> Mapping[str, object]:
+    accepted = omission.accepted
+    return {
+        "name": UNICODE.text(omission.name, TEXT_LIMIT),
+        "text": UNICODE.text(describe_omission(omission), TEXT_LIMIT),
+        "accepted": None if accepted is None else UNICODE.text(accepted, TEXT_LIMIT),
+    }
 
 
 def _describe_finding(sweep: Sweep, number: int) -> Mapping[str, object]:
@@ -51,6 +68,7 @@ def _describe_finding(sweep: Sweep, number: int) -> Mapping[str, object]:
     return {
         "number": number,
         "name": UNICODE.text(finding.name, TEXT_LIMIT),
+        "is_known": finding.is_known,
         "failure": describe_try(finding.failure),
         "rate": "" if finding.failure.is_final else UNICODE.text(finding.rate, TEXT_LIMIT),
         "window": _describe_window(sweep, finding),

@@ -181,7 +181,8 @@ def _draw_verdict(test: SuiteTest, entry: SuiteEntry | None) -> Text:
     elif entry.is_expected:
         verdict = Text.assemble(entry.status.upper(), ("\nexpected", "dim"))
     else:
-        verdict = Text(entry.status.upper(), f"bold {STATUS_STYLES[entry.status]}")
+        word = entry.verdict if entry.is_partial else entry.status
+        verdict = Text(word.upper(), f"bold {STATUS_STYLES[entry.status]}")
 
     if entry is not None and (run_count := sum(entry.counts.values())) > 1:
         return Text.assemble(verdict, (f"\n{run_count} runs", "dim"))

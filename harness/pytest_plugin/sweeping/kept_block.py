@@ -1,0 +1,117 @@
+"""Keeps the cluster of a swept test beyond its `with` block, and reads the verdict of its run."""
+
+from typing import TYPE_CHECKING
+
+from splitbrain.core.rules import Action, Rule
+from splitbrain.core.run import RunResult
+from splitbrain.core.verdict import Anomaly, Status, found_anomalies
+from splitbrain.pytest_plugin.steps.block import Block
+from splitbrain.pytest_plugin.steps.cluster import LiveCluster
+from splitbrain.search.sweep.daemon_endings import has_daemon_given_up
+from splitbrain.search.sweep.judge import Failure, RunVerdict
+from splitbrain.search.sweep.kind import Hit
+from splitbrain.search.sweep.witness import describe_error
+
+if TYPE_CHECKING:
+    from splitbrain.pytest_plugin.sweeping.witness import Witness
+
+__tracebackhide__ = True
+
+
+class KeptBlock:
+    """The real block. has_fault: whether the sweep adds a fault to the test's own."""
+
+    def __init__(self, block: Block, *, has_fault: bool) -> None:
+        self.block = block
+        self.cluster: LiveCluster | None = None
+        self.is_kept = False
+        """Whether the test has left the block, and the cluster is still up."""
+        self._has_fault = has_fault
+        self._hit: Hit | None = None
+        self._has_given_up = False
+        self._left_with: BaseException | None = None
+        self._is_forgiven = False
+
+    @property
+    def step_count(self) -> int:
+        return 0 if self.cluster is None else self.block.step_count
+
+    @property
+    def run(self) -> RunResult | None:
+        """None until the run has ended, and if the harness has failed."""
+        checked = None if self.cluster is None else self.block.result
+        return None if checked is None else checked.result
+
+    def enter(self, witness: Witness) -> LiveCluster:
+        if self.cluster is None:
+            self.cluster = self.block.__enter__()
+            self.block.admit(witness)
+        self.is_kept = False
+        return self.cluster
+
+    def note_fault(self, hit: Hit | None, *, has_given_up: bool) -> None:
+        """Learn what the sweep's fault has done, which the run's verdict must allow for."""
+        self._hit, self._has_given_up = hit, has_given_up
+
+    def leave(self, error: BaseException | None, *, keeps: bool) -> bool:
+        """Return True to suppress the test's exception. Raises: the verdict of the run."""
+        self._left_with, self.is_kept = error, keeps
+        if keeps:
+            return False
+        try:
+            return self.block.__exit__(None, error, None)
+        except AssertionError as verdict:
+            self._is_forgiven = verdict is self.block.raised_verdict and self._may_forgive(verdict)
+            if not self._is_forgiven:
+                raise
+            return False
+
+    def release(self) -> None:
+        """Leave the block, if it was kept. Raises: as `leave`."""
+        if self.is_kept:
+            self.leave(self._left_with, keeps=False)
+
+    def stop(self) -> None:
+        """End the cluster without judging it, if it is still up."""
+        if self.block.is_open:
+            self.block.stop()
+
+    def is_verdict(self, error: BaseException) -> bool:
+        """Return whether an exception is the block's, and not one that the test has raised."""
+        return error is self.block.raised_verdict and error is not self._left_with
+
+    def conclude(self) -> RunVerdict | None:
+        """Return what speaks against the run; None if it was not judged."""
+        if (run := self.run) is None:
+            return None
+        verdict = self.block.raised_verdict
+        if verdict is None or self._is_forgiven:
+            return RunVerdict(doubt=run.failure)
+        for anomaly in self._list_anomalies(run):
+            text = f"{anomaly.name}: {anomaly.explanation}"
+            return RunVerdict(anomaly=Failure(symptom=anomaly.name, text=text))
+        return RunVerdict(doubt=describe_error(verdict))
+
+    def _may_forgive(self, verdict: AssertionError) -> bool:
+        """Return whether a run is not valid only because of what the sweep's fault may do."""
+        if (run := self.run) is None or self._list_anomalies(run):
+            return False
+        if found_anomalies(run.verdicts):
+            # The excused anomalies must not hide that a checker could not decide.
+            is_undecided = any(it.status is Status.UNKNOWN for it in run.verdicts.values())
+            return self._left_with is not None or not is_undecided
+        if self._has_given_up and self.block.is_complaint_of_too_little(verdict):
+            return True
+        # The sweep has placed the fault, so the test cannot be asked to record calls after it.
+        rules = {Rule.named(record.rule) for record in run.rules}
+        doubts = {rule for rule in rules if rule.value.action in (Action.DOUBT, Action.WITHDRAW)}
+        return self._has_fault and doubts == {Rule.UNTESTED_RECOVERY}
+
+    def _list_anomalies(self, run: RunResult) -> list[Anomaly]:
+        """Return those of the run, except the crashes with which daemons have given up cleanly."""
+        nodes = () if self._hit is None else self._hit.nodes
+        return [
+            anomaly
+            for _, anomaly in found_anomalies(run.verdicts)
+            if not has_daemon_given_up(anomaly, run.evidence, nodes)
+        ]
