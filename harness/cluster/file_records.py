@@ -72,8 +72,8 @@ def _decode(node: str, content: bytes, offset_ns: int, error_ns: int) -> FileRec
             fields[name] += offset_ns
         if "owner" in fields:
             fields["owner"] = tuple(fields["owner"])
-        if "extents" in fields:
-            fields["extents"] = tuple(map(tuple, fields["extents"]))
+        for name in fields.keys() & {"extents", "xattrs", "times"}:
+            fields[name] = tuple(map(tuple, fields[name]))
         if fields.get("point"):
             fields["point"] = FilePoint(*fields["point"])
         return fields

@@ -20,7 +20,7 @@ import msgspec
 
 from splitbrain.core.facts import read_record
 from splitbrain.core.fault import Seconds
-from splitbrain.core.file_operations import FileRecord
+from splitbrain.core.file_operations import FileRecord, Xattrs
 from splitbrain.core.journal import Complete, Invoke, Observe
 from splitbrain.core.operating import NodePath, PutFile, Size, SpecChanges
 from splitbrain.core.value import Value
@@ -75,6 +75,9 @@ class StoredFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     target: str = ""
     same_as: str | None = None
     """An earlier path of which this is a hard link."""
+    xattrs: Xattrs = ()
+    times_ns: tuple[int, int] | None = None
+    """Of the last access and the last modification."""
 
 
 class NodeImage(msgspec.Struct, frozen=True):

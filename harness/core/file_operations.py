@@ -29,6 +29,7 @@ Sort = Literal[
     "allocate",
     "zero",
     "attributes",
+    "times",
     "sync",
     "sync-all",
 ]
@@ -45,13 +46,21 @@ Sort = Literal[
     truncate    sets the size to `size`, as O_TRUNC does too
     allocate    reserves `length` bytes from `offset`; the size is then `size`
     zero        turns `length` bytes from `offset` into zeros; the size is then `size`
-    attributes  sets `mode` and `owner`
-    sync        syncs a file or folder: `is_data_only`. An msync counts for its whole file
+    attributes  sets `mode`, `owner` and `xattrs`
+    times       sets the file's `times` on purpose
+    sync        syncs a file or folder: `is_data_only`; with a `length`, only from `offset` on
     sync-all    syncs everything, as `sync` and `syncfs` do; it has no file and no path
 
 What is moved into the data folders from outside is recorded as made and written there, and what is
 moved out as deleted. A "sync-all" follows both. A sync above a data folder counts for that folder.
 """
+
+OUTSIDE = "a path outside the data directories"
+"""The `Unseen.way` of a file that a daemon keeps elsewhere."""
+Xattrs = tuple[tuple[str, bytes], ...]
+"""Extended attributes, sorted by their names."""
+Times = tuple[tuple[int, int, int], ...]
+"""Identities of files, each with its time of access and of modification, by the node's calendar."""
 
 _POINT = re.compile(r"(?P<daemon>\S+): (?P<call>[a-z]+) (?P<files>.+) #(?P<nth>[1-9]\d{0,8})")
 
@@ -62,7 +71,8 @@ class FilePoint:
 
     daemon: str
     call: str
-    """As the fault `file-crash` names it: create, mkdir, write, sync, rename, truncate, delete."""
+    """Create, mkdir, write, sync, rename, truncate or delete, as the fault `file-crash` names it;
+    or "label" for a call that sets times or extended attributes."""
     files: str
     """The pattern of the path within its data folder, which is itself called "."."""
     nth: int
@@ -96,6 +106,8 @@ class InitialFile:
     """Its content, as ascending offsets with their data. All the rest is zeros."""
     target: str = ""
     """Where a symbolic link points."""
+    xattrs: Xattrs = ()
+    times: Times = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +141,11 @@ class FileOperation:
     """True for fdatasync and O_DSYNC, false for fsync and O_SYNC."""
     mode: int = 0o600
     owner: tuple[int, int] = (0, 0)
+    xattrs: Xattrs = ()
+    times: Times = ()
+    """Those that it has left at its file, and at the folders whose names it has changed."""
+    began_ns: int | None = None
+    """For a sync, when it was called. It covers no operation after that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +160,7 @@ class Unseen:
     """How many operations had been recorded before."""
     at_ns: int = 0
     is_made_up_for: bool = False
-    """Whether the changes were found by comparing, so that the record stays exact."""
+    """Whether the record stays exact: comparing has found the changes, or they are `OUTSIDE`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -79,10 +79,11 @@ def read_files(images: CrashImages, count: int, crash: Crash = Crash.KILL) -> di
     """Return the mode and the content of each path below the data folder."""
     files = {}
     for file in images.at(count, crash).list_files()[1:]:
-        data = bytearray(file.size)
-        for offset, chunk in file.read_chunks():
+        it = file.inode
+        data = bytearray(it.content.size)
+        for offset, chunk in it.content.read_chunks():
             data[offset : offset + len(chunk)] = chunk
-        files[file.path] = file.mode, {"file": bytes(data), "symlink": file.target}.get(file.kind)
+        files[file.path] = it.mode, {"file": bytes(data), "symlink": it.target}.get(it.kind)
     return files
 
 
@@ -238,6 +239,27 @@ os.mkdir("last")
     assert read_image(recorded, last) == {f"{FOLDER}/db": (0o600, b"new")}
     assert read_image(recorded, last, Crash.NAMES_LOST) == {f"{FOLDER}/db": (0o600, b"old")}
     assert [(it.way, it.is_made_up_for) for it in recorded.unseen] == [("mmap", True)]
+
+
+@pytest.mark.embedded
+def test_labels_times_and_the_reach_of_a_sync_are_recorded(cluster: Embedded) -> None:
+    program = """
+file = os.open("db", os.O_CREAT | os.O_RDWR, 0o600)
+os.ftruncate(file, 3 * 4096)
+mmap.mmap(file, 2 * 4096, offset=4096).flush(4096, 10)
+os.setxattr(file, "user.old", b"0")
+os.setxattr("db", "user.new", b"\\xff")
+os.removexattr("db", "user.old")
+os.utime(file, ns=(1, 2))
+"""
+    recorded = record(cluster, program)
+    folder, file = CrashImages(recorded).at(len(recorded.operations), Crash.KILL).list_files()
+    assert (file.inode.xattrs, file.times_ns) == ((("user.new", b"\xff"),), (1, 2))
+    assert str(folder.times_ns[1]) == output(cluster, f"date -r {FOLDER} +%s%N")
+    assert list_points(recorded)[-1] == "own: label db #4"
+    _, truncate, sync, *_ = recorded.operations
+    assert (sync.offset, sync.length) == (2 * 4096, 10)
+    assert truncate.at_ns < sync.began_ns < sync.at_ns
 
 
 @pytest.mark.embedded

@@ -49,10 +49,11 @@ def look_at(image: Image) -> dict[str, Seen]:
     """Return an image of the model by path."""
     seen = {}
     for file in image.list_files():
-        data = bytearray(file.target.encode() or file.size)
-        for offset, chunk in file.read_chunks():
+        it = file.inode
+        data = bytearray(it.target.encode() or it.content.size)
+        for offset, chunk in it.content.read_chunks():
             data[offset : offset + len(chunk)] = chunk
-        seen[file.path] = Seen(file.kind, file.mode, file.owner, bytes(data), file.same_as)
+        seen[file.path] = Seen(it.kind, it.mode, it.owner, bytes(data), file.same_as)
     return seen
 
 
@@ -128,8 +129,8 @@ class PlainDisk:
             self.live.names[file.path] = file.file
             self.live.files[file.file] = Seen(file.kind, file.mode, file.owner, data)
         self.synced, self.committed = self.live.copy(), self.live.copy()
-        self.unsynced: set[int] = set()
-        self.unsynced_growth: set[int] = set()
+        self.unsynced: dict[int, set[int]] = {}
+        """The pages that were written. `pages` has only those on the disk."""
         self.uncommitted_layout: set[int] = set()
 
     @staticmethod
@@ -154,39 +155,49 @@ class PlainDisk:
         return torn.look()
 
     def apply(self, it: FileOperation) -> None:
+        is_reserving = it.sort in ("allocate", "zero")
+        keeps_size = is_reserving and it.size == len(self.live.files[it.file].data)
         self.live.apply_journaled(it)
-        self.synced.apply_journaled(it)
-        pages = self.pages.setdefault(it.file, set())
+        journaled = replace(it, size=0) if keeps_size else it
+        if it.sort == "zero":  # the journal has only whole pages
+            start, end = -(-it.offset // PAGE) * PAGE, (it.offset + it.length) // PAGE * PAGE
+            journaled = replace(journaled, offset=start, length=max(0, end - start))
+            written = self.pages.get(it.file, set()) & self.list_pages(it.offset, it.length)
+            self.unsynced.setdefault(it.file, set()).update(written)
+        self.synced.apply_journaled(journaled)
         if it.sort in ("create", "truncate", "allocate", "zero"):
             self.uncommitted_layout.add(it.file)
-        if it.sort == "truncate":
-            pages -= {page for page in pages if page * PAGE >= it.size}
-        if it.sort == "zero":
-            pages -= {page for page in pages if 0 <= page * PAGE - it.offset <= it.length - PAGE}
+        for pages in (
+            self.pages.setdefault(it.file, set()),
+            self.unsynced.setdefault(it.file, set()),
+        ):
+            if it.sort == "truncate":
+                pages.difference_update([page for page in pages if page * PAGE >= it.size])
+            if it.sort == "zero":
+                whole = [page for page in pages if 0 <= page * PAGE - it.offset <= it.length - PAGE]
+                pages.difference_update(whole)
         if it.sort == "write":
             old = self.live.files[it.file].data
             self.live.set_data(it.file, overwrite(old, it.offset, it.data))
-            touched = self.list_pages(it.offset, len(it.data))
-            if touched - pages or it.offset + len(it.data) > len(old):
-                self.unsynced_growth.add(it.file)
-            pages |= touched
-            self.unsynced.add(it.file)
-        if it.sort in ("truncate", "allocate") and it.size == 0:
-            self.unsynced.discard(it.file)
-            self.unsynced_growth.discard(it.file)
-        is_unsynced = it.sort in ("truncate", "allocate") and it.file in self.unsynced
-        if it.sort in ("sync", "zero") or is_unsynced or it.is_synced:
-            self.sync(it.file, it.is_data_only)
+            self.unsynced[it.file] |= self.list_pages(it.offset, len(it.data))
+        if it.sort == "sync" or it.is_synced:
+            length = it.length or len(it.data)
+            self.sync(it.file, it.is_data_only, length and self.list_pages(it.offset, length))
         if it.sort == "sync-all":
             for file in self.live.files:
                 self.sync(file, is_data_only=False)
 
-    def sync(self, file: int, is_data_only: bool) -> None:
-        seen = self.live.files[file]
-        self.synced.set_data(file, seen.data)
-        has_new_layout = file in self.unsynced_growth | self.uncommitted_layout
-        self.unsynced.discard(file)
-        self.unsynced_growth.discard(file)
+    def sync(self, file: int, is_data_only: bool, only=None) -> None:
+        old = data = self.synced.files[file].data
+        saved = {page for page in self.unsynced.get(file, ()) if not only or page in only}
+        for start in (page * PAGE for page in saved):
+            data = overwrite(data, start, self.live.files[file].data[start : start + PAGE])
+        self.synced.set_data(file, data)
+        seen = self.synced.files[file]
+        pages = self.pages.setdefault(file, set())
+        has_new_layout = file in self.uncommitted_layout or len(data) > len(old) or saved - pages
+        pages |= saved
+        self.unsynced.get(file, set()).difference_update(saved)
         if is_data_only and seen.kind == "file" and not has_new_layout:
             self.committed.set_data(file, seen.data)
         else:
@@ -215,6 +226,9 @@ def _draw_for_data(rng: random.Random, sort, state: State) -> FileOperation:
     offset = rng.choice((0, size, inside, inside, inside // PAGE * PAGE, size + 2 * PAGE))
     length = rng.choice((1, 30, 30, 700, PAGE, 2 * PAGE + 9))
     is_data_only = rng.random() < 0.75
+    if sort == "sync" and size and rng.random() < 0.25:  # an msync
+        span = {"offset": rng.randrange(size) // PAGE * PAGE, "length": PAGE}
+        return FileOperation(sort, file, is_data_only=True, **span)
     if sort == "sync":
         return FileOperation(sort, file, is_data_only=is_data_only)
     if sort == "write":

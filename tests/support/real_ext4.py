@@ -10,6 +10,7 @@ It prints as JSON how many files compare with the model in each way.
 import ctypes
 import fcntl
 import json
+import mmap
 import os
 import stat
 import struct
@@ -19,10 +20,10 @@ import tempfile
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
-from plain_disk import INITIAL, PAGE, TOP, Seen, draw_record, look_at
+from plain_disk import INITIAL, PAGE, TOP, PlainDisk, Seen, draw_record, look_at
 
 from splitbrain.cluster.embedded.disk import IMAGE, prepare_disk
 from splitbrain.core.file_operations import FileOperation, FileRecord
@@ -34,6 +35,21 @@ SHUTDOWN, FLAGS = 0x8004587D, {Crash.DATA_LOST: 1, Crash.NAMES_LOST: 2}
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 LONGEST = 40
 HERE, EXCHANGE = -100, 2
+UNSYNCED = (
+    FileOperation("create", 9, f"{TOP}/new"),
+    FileOperation("write", 9, data=b"n" * PAGE),
+    FileOperation("write", 9, offset=1024 * PAGE, data=b"m" * 30),
+)
+_END = 1024 * PAGE + 30
+EXACT = {
+    "truncate": FileOperation("truncate", 9, size=_END),
+    "shorten": FileOperation("truncate", 9, size=2 * PAGE),
+    "allocate": FileOperation("allocate", 9, offset=2048 * PAGE, length=PAGE, size=2049 * PAGE),
+    "zero": FileOperation("zero", 9, offset=2048 * PAGE, length=PAGE, size=2049 * PAGE),
+    "msync": FileOperation("sync", 9, offset=1024 * PAGE, length=PAGE, is_data_only=True),
+    "O_DSYNC": FileOperation("write", 9, offset=_END, data=b"z", is_synced=True, is_data_only=True),
+}
+"""Calls after `UNSYNCED` that save no first page. Here the model must be equal to ext4."""
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -77,13 +93,21 @@ class Performer:
             "allocate": lambda: self.allocate(it, descriptor),
             "zero": lambda: self.allocate(it, descriptor),
             "attributes": lambda: (Path(path).chmod(it.mode), os.chown(path, *it.owner)),
-            "sync": lambda: (os.fdatasync if it.is_data_only else os.fsync)(descriptor),
+            "sync": lambda: self.sync(it, descriptor),
             "sync-all": lambda: require(libc.syncfs(self.descriptors[INITIAL[0].file])),
         }
         calls[it.sort]()
 
     def open(self, it: FileOperation, path: str, flags: int) -> None:
         self.descriptors[it.file] = os.open(path, flags, it.mode)
+
+    @staticmethod
+    def sync(it: FileOperation, descriptor: int) -> None:
+        if not it.length:
+            (os.fdatasync if it.is_data_only else os.fsync)(descriptor)
+            return
+        with mmap.mmap(descriptor, 1, offset=it.offset) as memory:
+            memory.flush()
 
     @staticmethod
     def write(it: FileOperation, descriptor: int) -> None:
@@ -124,56 +148,19 @@ def mounted(folder: Path) -> Iterator[Path]:
         subprocess.run(("umount", folder / "disk"), check=True)
 
 
-@dataclass
-class Experiment:
-    """A record, and what ext4 must do besides to get to the model's images.
+def plan_calls(record: FileRecord, images: CrashImages) -> list[FileOperation]:
+    """Return the calls that bring ext4 to the model's images.
 
-    The kernel may write data out or commit its journal at any time. Where the model assumes that it
-    has, a further sync stands for it. No sync is added where the model loses something, so all that
-    ext4 keeps and the model does not is a difference.
+    The kernel may commit its journal at any time. Where the model assumes that a sync has done so,
+    the sync of a folder stands for it. No file gets a further sync.
     """
-
-    calls: list[FileOperation] = field(default_factory=list)
-    unsynced: set[int] = field(default_factory=set)
-    """The files that were written since their last sync."""
-    emptied: set[int] = field(default_factory=set)
-    """The files that were cut to nothing since their last write."""
-    resized: set[int] = field(default_factory=set)
-    """The files whose last page ext4 has cleared since their last sync. The journal's next commit
-    writes that page and some of its neighbours, by chance with unsynced data in them."""
-
-    @classmethod
-    def plan(cls, record: FileRecord, images: CrashImages) -> Experiment:
-        experiment = cls()
-        for count, it in enumerate(record.operations, 1):
-            inode = images.at(count - 1, Crash.KILL).find_inode(it.file)
-            experiment.add(it, old_size=inode.content.size if inode else 0)
-            is_committed = len({images.at(count, crash).digest for crash in FLAGS}) == 1
-            if is_committed and (it.sort == "sync" or it.is_synced):
-                experiment.calls.append(FileOperation("sync", INITIAL[0].file))
-        return experiment
-
-    def add(self, it: FileOperation, old_size: int) -> None:
-        self.calls.append(it)
-        is_reshaping = it.sort in ("truncate", "allocate", "zero")
-        is_partial_sync = it.is_synced or (is_reshaping and it.size > 0)
-        is_dirty = it.file in self.unsynced - self.emptied
-        needs_sync = it.sort == "zero" or (is_partial_sync and is_dirty)
-        if needs_sync:
-            self.calls.append(FileOperation("sync", it.file, is_data_only=it.is_data_only))
-
-        if it.sort == "sync-all":
-            self.unsynced, self.resized = set(), set()
-        elif needs_sync or it.sort == "sync" or it.is_synced:
-            self.unsynced.discard(it.file)
-            self.resized.discard(it.file)
-        elif is_reshaping and it.size == 0:
-            self.emptied.add(it.file)
-        elif is_reshaping or it.offset > old_size:
-            self.resized.add(it.file)
-        if it.sort == "write" and not it.is_synced:
-            self.unsynced.add(it.file)
-            self.emptied.discard(it.file)
+    calls = []
+    for count, it in enumerate(record.operations, 1):
+        calls.append(it)
+        is_committed = len({images.at(count, crash).digest for crash in FLAGS}) == 1
+        if is_committed and (it.sort == "sync" or it.is_synced):
+            calls.append(FileOperation("sync", INITIAL[0].file))
+    return calls
 
 
 def cut_power(
@@ -198,42 +185,51 @@ def cut_power(
         return before, None if is_disturbed else look_at_folder(root)
 
 
-def compare_file(modelled: Seen | None, real: Seen | None, *, is_unsynced: bool, is_resized: bool):
-    """Return how a file of the model differs from the real one."""
+def compare_file(modelled: Seen | None, real: Seen | None, live: bytes, unsynced: set[int]) -> str:
+    """Return how a file of the model differs from the real one. unsynced: its pages that are.
+
+    ext4 may keep unsynced data that the model loses, but not the other way round.
+    """
     if modelled == real:
         return "equal"
-    if not (modelled and real and is_unsynced) or replace(real, data=modelled.data) != modelled:
+    if not (modelled and real and unsynced) or replace(real, data=modelled.data) != modelled:
         return "different"
-    padded = modelled.data + bytes(-len(modelled.data) % PAGE)
-    if len(real.data) > len(modelled.data) and padded.startswith(real.data):
-        return "zeros for an unsynced append"
-    return "unsynced data beside a new end" if is_resized else "different"
+    # Seen on Linux 7.3: after the sync of a range, ext4 stores no new size within a page that it
+    # has, if an unsynced append lies beyond. The model keeps what the call has promised.
+    last_page = (len(real.data) - 1) // PAGE
+    is_shorter = len(real.data) < len(modelled.data) == (last_page + 1) * PAGE < len(live)
+    if is_shorter and modelled.data.startswith(real.data):
+        return "a synced size came late"
+    for start in range(0, len(real.data), PAGE):
+        ours, its, latest = (
+            data[start : start + PAGE].rstrip(b"\0") for data in (modelled.data, real.data, live)
+        )
+        if ours != its and (start // PAGE not in unsynced or ours == latest):
+            return "different"
+    return "unsynced data came early" if len(real.data) >= len(modelled.data) else "different"
 
 
-def compare_cut(folder: Path, seed: int, crash: Crash) -> Iterator[str]:
-    """Yield how each file compares after one generated sequence."""
-    record = draw_record(seed, 1 + seed % LONGEST)
+def compare_cut(folder: Path, name: str, record: FileRecord, crash: Crash) -> Iterator[str]:
+    """Yield how each file compares after one sequence."""
     images, count = CrashImages(record), len(record.operations)
-    experiment = Experiment.plan(record, images)
-    before, after = cut_power(folder, experiment.calls, crash)
+    before, after = cut_power(folder, plan_calls(record, images), crash)
     if before != look_at(images.at(count, Crash.KILL)):
-        yield f"different: seed {seed}, before the cut"
+        yield f"different: {name}, before the cut"
     if after is None:
         yield "disturbed"
         return
 
-    image = images.at(count, crash)
-    modelled = look_at(image)
-    inodes = {file: image.find_inode(file) for file in experiment.unsynced}
-    unsynced = {path: file for file, inode in inodes.items() if inode for path in inode.paths}
+    plain = PlainDisk()
+    for operation in record.operations:
+        plain.apply(operation)
+    modelled = look_at(images.at(count, crash))
+    names = (plain.synced if crash is Crash.DATA_LOST else plain.committed).names
     for path in sorted(modelled.keys() | after.keys()):
-        outcome = compare_file(
-            modelled.get(path),
-            after.get(path),
-            is_unsynced=path in unsynced,
-            is_resized=unsynced.get(path) in experiment.resized,
-        )
-        yield f"different: seed {seed}, {crash}, {path}" if outcome == "different" else outcome
+        file = names.get(path)
+        live = plain.live.files[file].data if file else b""
+        outcome = compare_file(modelled.get(path), after.get(path), live, plain.unsynced.get(file))
+        is_wrong = outcome == "different" or (name in EXACT and outcome != "equal")
+        yield f"different: {name}, {crash}, {path}" if is_wrong else outcome
 
 
 def main() -> None:
@@ -241,9 +237,14 @@ def main() -> None:
     os.umask(0)
     prepare_disk(folder)
     outcomes = Counter()
-    for seed in range(first, first + count):
+    records = {
+        f"seed {it}": draw_record(it, 1 + it % LONGEST) for it in range(first, first + count)
+    }
+    for name, last in EXACT.items():
+        records[name] = FileRecord("n1", (TOP,), INITIAL, (*UNSYNCED, last))
+    for name, record in records.items():
         for crash in FLAGS:
-            outcomes.update(compare_cut(folder, seed, crash))
+            outcomes.update(compare_cut(folder, name, record, crash))
     print(json.dumps(outcomes))
 
 

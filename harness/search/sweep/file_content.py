@@ -82,6 +82,10 @@ class Content:
             content = content.with_page(number, page)
         return replace(content, layout_changes=self.layout_changes + 1)
 
+    def get_page(self, number: int) -> bytes | None:
+        """Return a page without the zeros at its end; None for a hole."""
+        return self._pages.get(number)
+
     def with_page(self, number: int, page: bytes | None) -> Content:
         """Replace one page, or with None make it a hole."""
         old = self._pages.get(number)

@@ -224,7 +224,7 @@ def _find_crashes(
         if crash in POWER_CUTS and not survey.recording.survives_power_cut:
             continue
         last_moments = {
-            identify(images, moment): moment
+            identify(images, moment): (moment, images)
             for moment in moments
             if (images := _make_images(survey, models, moment, crash)) is not None
         }
@@ -233,7 +233,7 @@ def _find_crashes(
             if (images := _make_images(survey, models, moment, crash)) is None:
                 continue
             identity = identify(images, moment)
-            last = last_moments[identity]
+            last, images = last_moments[identity]  # whose times fit its history
             layout = _get_layout(survey, moment)
             found = CrashAtPoint(
                 crash=crash,

@@ -74,21 +74,24 @@ def _describe_moment(moment: Moment) -> str:
 
 
 def _pack_image(image: Image, earlier: Image) -> NodeImage:
-    known = {file.digest for file in earlier.list_files() if file.kind == "file"}
+    known = {it.inode.content.digest for it in earlier.list_files() if it.inode.kind == "file"}
     files, contents = [], {}
     for file in image.list_files():
-        digest = file.digest if file.kind == "file" else ""
+        inode = file.inode
+        digest = inode.content.digest if inode.kind == "file" else ""
         if digest and digest not in known and digest not in contents:
-            contents[digest] = pack(file.read_chunks())
+            contents[digest] = pack(inode.content.read_chunks())
         stored = StoredFile(
             path=file.path,
-            kind=file.kind,
-            mode=file.mode,
-            owner=file.owner,
-            size=file.size,
+            kind=inode.kind,
+            mode=inode.mode,
+            owner=inode.owner,
+            size=inode.content.size,
             digest=digest,
-            target=file.target,
+            target=inode.target,
             same_as=file.same_as,
+            xattrs=inode.xattrs,
+            times_ns=file.times_ns,
         )
         files.append(stored)
     return NodeImage(tuple(files), contents)

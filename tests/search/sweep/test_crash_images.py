@@ -1,5 +1,6 @@
 """The images that crashes leave: the rules by example, and a comparison with a brute force."""
 
+import gc
 import random
 import tracemalloc
 from dataclasses import replace
@@ -63,6 +64,85 @@ def test_a_data_sync_in_place_reaches_the_file_that_a_lost_rename_brings_back():
     assert read_after(Crash.NAMES_LOST, *replaced, *late) == b"late" + OLD_DATA[4:]
 
 
+@pytest.mark.parametrize("sort", ["truncate", "allocate", "zero"])
+@pytest.mark.parametrize("more", [0, 7])
+def test_truncating_reserving_and_zeroing_sync_nothing(sort, more):
+    size = len(OLD_DATA) + more
+    reshape = FileOperation(sort, OLD, offset=len(OLD_DATA), length=7, size=size)
+    operations = (CREATE, write(OLD, 0, b"new"), reshape)
+    assert read_after(Crash.DATA_LOST, *operations) == OLD_DATA + bytes(more)
+    assert read_after(Crash.NAMES_LOST, *operations) == OLD_DATA
+    assert read_after(Crash.NAMES_LOST, *operations, name="new") is None
+    assert read_after(Crash.NAMES_LOST, *operations, sync(OLD)).startswith(b"new")
+
+
+@pytest.mark.parametrize(
+    "last",
+    [
+        [write(OLD, PAGE, b"b", is_synced=True, is_data_only=True)],
+        [write(OLD, PAGE, b"b"), sync(OLD, offset=PAGE, length=PAGE, is_data_only=True)],
+    ],
+    ids=["O_DSYNC", "msync"],
+)
+def test_the_sync_of_a_range_leaves_the_other_pages(last):
+    earlier = (write(OLD, PAGE - 1, b"a"), write(OLD, 2 * PAGE, b"c"))
+    assert read_after(Crash.DATA_LOST, *earlier, *last).replace(b"x", b"") == b"b"
+
+
+@pytest.mark.parametrize("sort", ["sync", "sync-all"])
+def test_a_sync_does_not_cover_what_other_threads_do_meanwhile(sort):
+    meanwhile = (write(OLD, 1, b"b", at_ns=3), replace(CREATE, at_ns=4))
+    slow = FileOperation(sort, OLD, began_ns=2, at_ns=5)
+    operations = (write(OLD, 0, b"a", at_ns=1), *meanwhile, slow)
+    assert read_after(Crash.NAMES_LOST, *operations).startswith(b"ax")
+    assert read_after(Crash.NAMES_LOST, *operations, name="new") is None
+    assert read_after(Crash.NAMES_LOST, *operations, sync(OLD, at_ns=6)).startswith(b"ab")
+
+
+def test_a_slow_sync_takes_back_nothing_that_a_quicker_one_has_saved():
+    quick = (write(OLD, 1, b"b", at_ns=3), replace(CREATE, at_ns=3), sync(OLD, at_ns=4))
+    slow = (write(OLD, 2, b"c", at_ns=5), sync(OLD, began_ns=2, at_ns=6))
+    operations = (write(OLD, 0, b"a", at_ns=1), *quick, *slow)
+    assert read_after(Crash.NAMES_LOST, *operations).startswith(b"abx")
+    assert read_after(Crash.NAMES_LOST, *operations, name="new") == b""
+
+
+@pytest.mark.parametrize(
+    ("operations", "crash", "is_named"),
+    [
+        ((CREATE, write(NEW, 0, b"new"), REPLACE), Crash.DATA_LOST, True),
+        ((CREATE, write(NEW, 0, b"new"), REPLACE), Crash.NAMES_LOST, False),
+        ((CREATE, write(NEW, 0, b"new"), REPLACE), Crash.KILL, False),
+        ((CREATE, write(NEW, 0, b"n"), sync(NEW), REPLACE, write(NEW, 1, b"e")), "data-lost", 0),
+        ((FileOperation("truncate", OLD), write(OLD, 0, b"new")), Crash.DATA_LOST, True),
+        ((FileOperation("truncate", OLD), sync(OLD), write(OLD, 0, b"new")), "data-lost", False),
+        ((CREATE, write(NEW, 0, b"new")), Crash.DATA_LOST, False),
+    ],
+)
+def test_a_loss_is_named_if_the_usual_ext4_may_prevent_it(operations, crash, is_named):
+    found = model(*operations).find_unsaved_replacement(len(operations), crash)
+    assert found == (f"{TOP}/a" if is_named else None)
+
+
+def test_extended_attributes_and_times_are_durable_with_the_journal():
+    label = FileOperation("attributes", OLD, xattrs=(("user.a", b"1"),))
+    images = model(label, FileOperation("times", OLD, times=((OLD, 4, 5),)), sync(FOLDER))
+
+    def look(count, crash):
+        file = images.at(count, crash).list_files()[1]
+        return file.inode.xattrs, file.times_ns
+
+    assert look(2, Crash.KILL) == look(3, Crash.NAMES_LOST) == (label.xattrs, (4, 5))
+    assert look(2, Crash.NAMES_LOST) == ((), None)
+    assert len({images.at(count, Crash.KILL).digest for count in range(3)}) == 3
+
+
+def test_the_time_of_a_write_is_kept_but_makes_no_other_image():
+    images = model(write(OLD, 0, b"x", times=((OLD, 4, 5),)))
+    assert images.at(1, Crash.KILL).list_files()[1].times_ns == (4, 5)
+    assert images.at(1, Crash.KILL).digest == images.at(0, Crash.KILL).digest
+
+
 def test_a_write_is_torn_at_the_end_of_its_first_page():
     images = model(CREATE, write(NEW, PAGE - 2, b"abcd"))
     assert look_at(images.at(1, Crash.TORN_WRITE))[f"{TOP}/new"].data == bytes(PAGE - 2) + b"ab"
@@ -120,6 +200,7 @@ def measure_memory(pages: int, writes: int) -> int:
     operations = [write(OLD, n * 7 % pages * PAGE, b"z", is_synced=True) for n in range(writes)]
     sizes = []
     for chosen in ((), operations):
+        gc.collect()  # objects from Python's free lists would not be counted
         tracemalloc.start()
         images = model(*chosen, initial=initial)
         sizes.append(tracemalloc.get_traced_memory()[0])
@@ -137,8 +218,10 @@ def test_memory_follows_the_pages_that_change_and_not_the_size_of_the_file():
 def test_a_huge_sparse_file_costs_only_its_data():
     size = 2**50
     images = model(CREATE, write(NEW, size, b"z"), FileOperation("truncate", NEW, size=1))
-    assert [*images.at(2, Crash.KILL).list_files()[-1].read_chunks()] == [(size, b"z")]
-    assert [*images.at(3, Crash.KILL).list_files()[-1].read_chunks()] == []
+    assert [*images.at(2, Crash.KILL).list_files()[-1].inode.content.read_chunks()] == [
+        (size, b"z")
+    ]
+    assert [*images.at(3, Crash.KILL).list_files()[-1].inode.content.read_chunks()] == []
 
 
 def test_each_version_of_a_frozen_table_stays_like_a_copied_dict():
@@ -156,7 +239,12 @@ def test_each_version_of_a_frozen_table_stays_like_a_copied_dict():
 
 def test_a_large_file_is_read_in_pieces_of_bounded_size():
     data = b"z" * (300 * PAGE + 1)
-    chunks = [*model(CREATE, write(NEW, 0, data)).at(2, Crash.KILL).list_files()[-1].read_chunks()]
+    chunks = [
+        *model(CREATE, write(NEW, 0, data))
+        .at(2, Crash.KILL)
+        .list_files()[-1]
+        .inode.content.read_chunks()
+    ]
     assert [(offset, len(chunk)) for offset, chunk in chunks] == [
         (0, 1 << 20),
         (1 << 20, len(data) - (1 << 20)),

@@ -18,7 +18,7 @@ pytestmark = [
 @pytest.mark.parametrize(
     ("first", "count"),
     [
-        pytest.param(10, 25, marks=pytest.mark.thorough, id="short"),
+        pytest.param(10, 19, marks=pytest.mark.thorough, id="short"),
         pytest.param(
             100, 800, marks=pytest.mark.slow("CI has the same with fewer calls"), id="long"
         ),

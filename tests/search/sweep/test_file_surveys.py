@@ -67,7 +67,10 @@ def test_a_write_that_can_be_torn_is_a_point_of_its_own_and_tears_only_at_its_no
     other = record(write(5000, LARGE), node="n2")
     found = survey(record(write(3000), write(4000, LARGE)), other)
     torn = [crash for crash in found.crashes if crash.name.startswith("torn-write")]
-    sizes = {it.point.name: [image.list_files()[1].size for image in it.images] for it in torn}
+    sizes = {
+        it.point.name: [image.list_files()[1].inode.content.size for image in it.images]
+        for it in torn
+    }
     assert sizes == {"n1/write/log/2": [4096, 0], "n2/write/log/1": [5000, 4096]}
     assert [point.source for point in found.points] == ["n1", "n1", "n2", "n1"]
 

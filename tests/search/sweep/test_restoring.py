@@ -1,5 +1,7 @@
 """A node's side of restoring an image."""
 
+import os
+
 import msgspec
 import pytest
 
@@ -38,6 +40,20 @@ def test_what_a_daemon_has_changed_is_written_again_and_nothing_else(data):
     restore(data, files)
     assert {it.name: it.read_bytes() for it in data.iterdir()} == dict.fromkeys(files, b"\0ab\0\0")
     assert (data / "table").stat().st_mtime_ns == written_ns
+
+
+def test_times_and_extended_attributes_replace_those_of_the_image_before(data):
+    try:
+        os.setxattr(data, "user.probe", b"")
+    except OSError:
+        pytest.skip("this file system has no extended attributes")
+    for name, time_ns in (("user.old", 5), ("user.new", 7)):
+        about = {"xattrs": ((name, b"\xff"),), "times_ns": (1, time_ns)}
+        files = {"d": {"kind": "folder", "mode": 0o700, **about}, "d/f": {"digest": "d1", **about}}
+        restore(data, files, {"d1": pack([])})
+    for path in (data / "d", data / "d/f"):
+        assert [it for it in os.listxattr(path) if it.startswith("user.")] == ["user.new"]
+        assert (os.getxattr(path, "user.new"), path.stat().st_mtime_ns) == (b"\xff", 7)
 
 
 @pytest.mark.parametrize(

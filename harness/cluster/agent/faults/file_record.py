@@ -4,7 +4,7 @@ The problem: crash images are computed from the record, so one change that is mi
 order can make a correct system look broken. The method has three parts:
 
 - One change happens at a time. Other threads wait before theirs, and run freely otherwise. Syncs
-  are slow and do not make others wait; a sync is recorded when it returns.
+  are slow and do not make others wait; a sync is recorded when it returns, with its start.
 - A file that is mapped for writing changes without calls. So before each point all threads are
   halted, and the file is compared with what the record has.
 - Now and then, and at the end, all files are compared. A difference is a *gap*: the record is exact
@@ -144,6 +144,8 @@ class Recorder(tracing.Job):
         self._delayed: list[tuple[float, Stop]] = []
         """Calls that have not begun, each with the time at which it may."""
         self._delayed_s = 0.0
+        self._syncs_began_ns: dict[int, int] = {}
+        """By thread, when it has called the sync that is under way."""
         self._stall_period = self._stall_s = 0.0
 
         self._initial: list[dict[str, Any]] = []
@@ -187,6 +189,8 @@ class Recorder(tracing.Job):
         is_new_call = stop.kind == CALL and stop.number in self._calls.calls
         is_end_of_call = stop.kind == RETURN and stop.thread in self._pending
         if (is_new_call or is_end_of_call) and self._files.folders and not self._failure:
+            if is_new_call:
+                self._note_call_of_sync(stop)
             if is_new_call and (delay_s := self._choose_delay_s(stop)):
                 self._delayed_s += delay_s
                 self._delayed.append((now_s + delay_s, stop))
@@ -223,6 +227,16 @@ class Recorder(tracing.Job):
                 self._catch_up(self._files.folders)
                 self._save(max(ended_ns, self._operations[-1]["at_ns"] if self._operations else 0))
         self.expect_absence()
+
+    def _note_call_of_sync(self, stop: Stop) -> None:
+        """Note the time until which a sync covers changes, if those in memory are all known."""
+        name, sort, _ = self._calls.calls[stop.number]
+        self._syncs_began_ns.pop(stop.thread, None)
+        is_known = self._changing is None or not self._mapped.writable
+        if is_known and (sort == "sync" or name in ("sync", "syncfs")):
+            with self._within_limit():
+                self._compare_mapped()
+            self._syncs_began_ns[stop.thread] = time.monotonic_ns()
 
     def _choose_delay_s(self, stop: Stop) -> float:
         called = self._calls.calls[stop.number][1]
@@ -312,7 +326,7 @@ class Recorder(tracing.Job):
             except OSError as error:
                 self._note_gap(OTHER_PROCESS, error.filename or "", since_check=True)
             point = named and self._points.count(daemon, *named)
-            self._commit(at_ns, daemon, name, point)
+            self._commit(at_ns, daemon, name, point, self._syncs_began_ns.get(stop.thread))
         self._take_pending(stop.thread)
 
     def _take_pending(self, thread: int) -> _Pending:
@@ -328,12 +342,21 @@ class Recorder(tracing.Job):
         if may_check and time.monotonic() >= self._next_check_s:
             self._check(is_quick=True)
 
-    def _commit(self, at_ns: int, daemon: str = "", call: str = "", point: object = None) -> None:
+    def _commit(
+        self,
+        at_ns: int,
+        daemon: str = "",
+        call: str = "",
+        point: object = None,
+        began_ns: int | None = None,
+    ) -> None:
         """Append the operations that were noted. Only the first of them gets the point."""
         if self._operations:
             at_ns = max(at_ns, self._operations[-1]["at_ns"])
         for operation in self._files.take_operations():
             origin = {"at_ns": at_ns, "daemon": daemon, "call": call, "point": point}
+            if began_ns is not None:
+                origin["began_ns"] = began_ns
             self._operations.append({**operation, **origin})
             point = None
 

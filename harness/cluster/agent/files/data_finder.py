@@ -92,7 +92,7 @@ def _trace_changed_files(names: Collection[str]) -> Iterator[tuple[str, str, boo
         if change is None:
             continue
         _call_name, action, path = change
-        if action == "delete" or times_seen[change] >= _EXAMINATIONS:
+        if action in ("delete", "label") or times_seen[change] >= _EXAMINATIONS:
             continue
         times_seen[change] += 1
         yield stop.daemon, os.path.realpath(path), action == "sync"

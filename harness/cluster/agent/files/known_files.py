@@ -22,6 +22,8 @@ _ZEROS = bytes(PAGE)
 _READ_BYTES = 256 * PAGE
 _KINDS = {stat.S_IFREG: "file", stat.S_IFDIR: "folder", stat.S_IFLNK: "symlink"}
 _MAKING = {"file": "create", "folder": "mkdir", "symlink": "symlink"}
+_WITH_TARGET = ("link", "rename", "exchange")
+_NAMING = (*_MAKING.values(), *_WITH_TARGET, "delete")
 
 
 class TooMuchDataError(Exception):
@@ -35,7 +37,7 @@ class File:
         self.number = number
         self.kind = _KINDS[stat.S_IFMT(about.st_mode)]
         self.inode = (about.st_dev, about.st_ino)
-        self.attributes = _get_attributes(about)
+        self.attributes = _read_attributes(path, about)
         self.target = os.readlink(path) if self.kind == "symlink" else ""  # noqa: PTH115
         self.names: set[str] = set()
         self.last_name = path
@@ -84,16 +86,30 @@ class KnownFiles:
                     "size": file.size,
                     "extents": [*_join(file.pages, file.pages, file.size)],
                 }
-                about_file = {"file": file.number, "kind": file.kind, "target": file.target}
+                about_file: dict[str, Any] = {"file": file.number, "kind": file.kind}
+                about_file["target"] = file.target
+                about_file["times"] = [(file.number, about.st_atime_ns, about.st_mtime_ns)]
                 initial.append({"path": path, **about_file, **file.attributes, **content})
         self._noted.clear()
         return initial
 
     def take_operations(self) -> list[dict[str, Any]]:
-        """Return the operations that were noted since the last call."""
+        """Return the operations that were noted since the last call, with the times they left."""
         noted = self._noted
         self._noted = []
+        for operation in noted:
+            sort = operation["sort"]
+            paths = [] if sort.startswith("sync") else [operation["path"]]
+            paths += [operation["target"]] if sort in _WITH_TARGET else []
+            paths += [it.rpartition("/")[0] for it in paths] if sort in _NAMING else []
+            operation["times"] = [*self._read_times(paths)]
         return noted
+
+    def _read_times(self, paths: list[str]) -> Iterator[tuple[int, int, int]]:
+        for path in paths:
+            with contextlib.suppress(KeyError, OSError):  # the name is gone
+                number, about = self.by_path[path].number, os.lstat(path)
+                yield number, about.st_atime_ns, about.st_mtime_ns
 
     def note(self, sort: str, file: File | None = None, **fields: object) -> None:
         about_file = {} if file is None else {"file": file.number, "path": file.path}
@@ -144,9 +160,11 @@ class KnownFiles:
             _clear(file.pages, size, file.size)
         file.size = size
 
-    def compare_attributes(self, file: File, about: os.stat_result) -> None:
-        if file.attributes != _get_attributes(about):
-            file.attributes = _get_attributes(about)
+    def compare_attributes(self, file: File, path: str, about: os.stat_result) -> None:
+        """Note how the real file at a path differs in mode, owner or extended attributes."""
+        attributes = _read_attributes(path, about)
+        if file.attributes != attributes:
+            file.attributes = attributes
             self.note("attributes", file, **file.attributes)
 
     def compare_content(self, file: File) -> bool:
@@ -185,8 +203,9 @@ class KnownFiles:
                     differing.append(path)
                     self._add_found(path, about)
                 file = self.by_path[path]
-                self.compare_attributes(file, about)
                 seems_same = is_quick and file.compared_at == (about.st_size, about.st_ctime_ns)
+                if not seems_same:
+                    self.compare_attributes(file, path, about)
                 is_skipped = file.kind != "file" or seems_same or file in spared
                 if not is_skipped and self.compare_content(file):
                     differing.append(path)
@@ -228,8 +247,20 @@ def is_within(path: str, folder: str) -> bool:
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
-def _get_attributes(about: os.stat_result) -> dict[str, Any]:
-    return {"mode": stat.S_IMODE(about.st_mode), "owner": (about.st_uid, about.st_gid)}
+def list_xattrs(path: str) -> list[str]:
+    """Return the names of a file's extended attributes, except those that the kernel manages."""
+    with contextlib.suppress(OSError):
+        return sorted(it for it in os.listxattr(path) if not it.startswith("security."))
+    return []
+
+
+def _read_attributes(path: str, about: os.stat_result) -> dict[str, Any]:
+    xattrs = []
+    for name in [] if stat.S_ISLNK(about.st_mode) else list_xattrs(path):
+        with contextlib.suppress(OSError):
+            xattrs.append((name, os.getxattr(path, name)))
+    owner = (about.st_uid, about.st_gid)
+    return {"mode": stat.S_IMODE(about.st_mode), "owner": owner, "xattrs": xattrs}
 
 
 def _list(path: str) -> Iterator[tuple[str, os.stat_result]]:

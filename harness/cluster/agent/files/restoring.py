@@ -21,6 +21,7 @@ from typing import Any
 from .. import paths
 from ..tool import RefusedError
 from . import ownership
+from .known_files import list_xattrs
 from .shared_folders import refuse_shared
 
 _CONTENTS = paths.VOLATILE / "image"
@@ -28,7 +29,7 @@ _STAMPS = paths.VOLATILE / "image.json"
 _CHUNK = struct.Struct("<QQ")
 """The offset and the length of the data that follows, as `core/crash_states.py` packs them."""
 _AGE_NS = 50_000_000
-"""A restored file looks older than a tick of the kernel, so that every write changes its time."""
+"""A file without times looks older than a tick of the kernel, so that a write changes them."""
 
 
 def restore(request: dict[str, Any]) -> dict[str, Any]:
@@ -52,6 +53,9 @@ def restore(request: dict[str, Any]) -> dict[str, Any]:
         _remove_others(Path(root), wanted, stamps, roots)
     for file in files:
         _make(file)
+    for file in files:  # only now, since each new name has changed the time of its folder
+        if "times_ns" in file:
+            os.utime(file["path"], ns=(*file["times_ns"],), follow_symlinks=False)
     stamps = {file["path"]: _stamp(file) for file in files if file["kind"] == "file"}
     paths.write_whole(_STAMPS, json.dumps(stamps))
     return {}
@@ -128,4 +132,8 @@ def _make(file: dict[str, Any]) -> None:
         os.utime(path, ns=(time.time_ns() - _AGE_NS,) * 2)
     os.lchown(path, *file["owner"])
     if file["kind"] != "symlink":
+        for name in list_xattrs(file["path"]):
+            os.removexattr(path, name)
+        for name, value in file.get("xattrs", ()):
+            os.setxattr(path, name, base64.b64decode(value))
         path.chmod(file["mode"] & 0o7777)

@@ -38,7 +38,7 @@ class CallNames:
                 is_kernel = target.startswith(("/dev/", "/proc/", "/sys/"))
                 return None if is_kernel else _of_file("read", target)
         for _, sort, file in self._files.changes(thread, number, [*arguments]):
-            return None if sort in ("create", "mkdir") else _of_file(sort, file)
+            return None if sort in ("create", "mkdir", "label") else _of_file(sort, file)
         return _OTHERS.get(number)
 
 

@@ -1,7 +1,8 @@
 """Tells which system calls change a file below the data folders, and which file.
 
-A call's *sort* is the kind of change, such as "write" or "sync". Its *form* is how its arguments
-name the file. The path is looked up in /proc while the calling thread is stopped.
+A call's *sort* is the kind of change, such as "write", or "label" for times and extended
+attributes. Its *form* is how its arguments name the file. The path is looked up in /proc while the
+calling thread is stopped.
 
 A *point* is one such call, named by its daemon, its sort, the pattern of its file, and how many of
 those have succeeded before. `Points` gives these names, to records and to traps alike.
@@ -55,6 +56,18 @@ _CALLS = (
     ("linkat", "create", "second folder and path", 265, 37),
     ("symlink", "create", "second path", 88, None),
     ("symlinkat", "create", "text, folder and path", 266, 36),
+    ("setxattr", "label", "path", 188, 5),
+    ("lsetxattr", "label", "path", 189, 6),
+    ("fsetxattr", "label", "descriptor", 190, 7),
+    ("setxattrat", "label", "folder and path", 463, 463),
+    ("removexattr", "label", "path", 197, 14),
+    ("lremovexattr", "label", "path", 198, 15),
+    ("fremovexattr", "label", "descriptor", 199, 16),
+    ("removexattrat", "label", "folder and path", 466, 466),
+    ("utime", "label", "path", 132, None),
+    ("utimes", "label", "path", 235, None),
+    ("futimesat", "label", "folder and path", 261, None),
+    ("utimensat", "label", "folder and path", 280, 88),
     # These have no sort and are no points, but a record needs them.
     ("sync", "", "", 162, 81),
     ("syncfs", "", "", 306, 267),
@@ -122,7 +135,7 @@ class FileCalls:
     def attempts(
         self, thread: int, number: int, arguments: list[int]
     ) -> list[tuple[str, str, str]]:
-        """Like `changes`, but with calls that will fail, and without `open`, `rmdir` and new names.
+        """Like `changes`, but with failing calls, and without `open`, `rmdir`, labels or new names.
 
         These are the calls that a trap's `nth` counts. Stored faults rely on that choice.
         """
@@ -191,7 +204,7 @@ def _identity(path: str) -> tuple[int, int] | None:
 def _list_attempts(
     process: Path, name: str, sort: str, form: str, arguments: list[int]
 ) -> list[tuple[str, str]]:
-    if sort == "open" or sort in NAMING_SORTS or name == "rmdir":
+    if sort in ("open", "label", *NAMING_SORTS) or name == "rmdir":
         return []
     return [(sort, find_path(process, form, arguments))]
 
@@ -245,13 +258,18 @@ def read_number(process: Path, address: int) -> int:
         return int(struct.unpack("=Q", os.pread(memory.fileno(), 8, address))[0])
 
 
+def has_only_descriptor(form: str, arguments: list[int]) -> bool:
+    """Return whether a call names its file by a descriptor, as `utimensat` does without a path."""
+    return form == "descriptor" or (form == "folder and path" and not arguments[1])
+
+
 def find_path(process: Path, form: str, arguments: list[int]) -> str:
     """Return the path that a call's arguments name; empty for the standard streams."""
     if form in _LATER_FORMS:
         simpler_form, skipped = _LATER_FORMS[form]
         return find_path(process, simpler_form, arguments[skipped:])
     descriptor = ctypes.c_int(arguments[0]).value
-    if form == "descriptor":
+    if has_only_descriptor(form, arguments):
         return (
             str((process / f"fd/{descriptor}").readlink()) if descriptor > _STANDARD_ERROR else ""
         )

@@ -23,7 +23,7 @@ from typing import NamedTuple
 from ..files.data_names import is_data
 from ..files.known_files import File, KnownFiles, is_within
 from .async_calls import has_unknown_requests
-from .file_calls import FileCalls, find_path, read_number, read_open_flags
+from .file_calls import FileCalls, find_path, has_only_descriptor, read_number, read_open_flags
 from .mapped_files import MappedFiles
 from .tracer import Stop
 
@@ -63,7 +63,9 @@ _NO_CHANGE = Change(lambda _: None)
 """Of a call that changes nothing, as long as no other call comes before it."""
 
 
-class _Call(NamedTuple):
+class Call(NamedTuple):
+    """A system call before which a thread has stopped."""
+
     name: str
     form: str
     process: Path
@@ -96,6 +98,7 @@ class Changes:
             "mkdir": self._expect_name,
             "create": self._expect_name,
             "open": self._expect_open,
+            "label": self._expect_attributes,
             "": self._expect_attributes,
         }
         by_name = {
@@ -117,7 +120,7 @@ class Changes:
         Raises: UnseenError, and one of `UNREADABLE` for a call that is going to fail.
         """
         name, _, form = self._calls.calls[stop.number]
-        call = _Call(name, form, Path(f"/proc/{stop.thread}"), [*stop.arguments])
+        call = Call(name, form, Path(f"/proc/{stop.thread}"), [*stop.arguments])
         if (method := self._methods[stop.number]) is not None:
             try:
                 return method(call)
@@ -156,17 +159,18 @@ class Changes:
             raise UnseenError(OTHER_PROCESS, path)
         return file
 
-    def _find_named(self, call: _Call) -> tuple[File | None, str]:
+    def _find_named(self, call: Call) -> tuple[File | None, str]:
         """Return the file of a call that has a descriptor or a path, and a path that opens it."""
-        link = call.get_descriptor() if call.form == "descriptor" else call.find_name()
+        is_open = has_only_descriptor(call.form, call.arguments)
+        link = call.get_descriptor() if is_open else call.find_name()
         return self._find(link), link
 
-    def _expect_write(self, call: _Call) -> Change | None:
+    def _expect_write(self, call: Call) -> Change | None:
         link = call.get_descriptor(2 if call.form == "third descriptor" else 0)
         file = self._find(link)
         if file is None or file.kind != "file":
             return None
-        offset, flags = _read_offset_and_flags(call, link)
+        offset, flags = read_offset_and_flags(call, link)
         reader = os.open(link, os.O_RDONLY | os.O_CLOEXEC)
         if flags & os.O_APPEND:
             offset = os.fstat(reader).st_size
@@ -183,7 +187,7 @@ class Changes:
         # A splice may wait for a thread that first changes another file.
         return Change(finish, is_alone=call.name != "splice", reader=reader)
 
-    def _expect_sync(self, call: _Call) -> Change | None:
+    def _expect_sync(self, call: Call) -> Change | None:
         link = call.get_descriptor()
         file = self._find(link)
         is_data_only = call.name == "fdatasync"
@@ -201,20 +205,20 @@ class Changes:
             lambda _: self._files.note("sync", file, is_data_only=is_data_only), is_alone=False
         )
 
-    def _expect_msync(self, call: _Call) -> Change | None:
+    def _expect_msync(self, call: Call) -> Change | None:
         address, length, flags = call.arguments[:3]
-        files = self._mapped.list_at(call.process, address, length) if flags & _MS_SYNC else []
+        parts = self._mapped.list_at(call.process, address, length) if flags & _MS_SYNC else []
 
         def finish(_: int) -> None:
-            for file in files:
-                self._files.note("sync", file, is_data_only=True)
+            for file, offset, size in parts:
+                self._files.note("sync", file, is_data_only=True, offset=offset, length=size)
 
         return Change(finish, is_alone=False)
 
-    def _expect_sync_all(self, _call: _Call) -> Change | None:
+    def _expect_sync_all(self, _call: Call) -> Change | None:
         return Change(lambda _: self._files.note("sync-all"), is_alone=False)
 
-    def _expect_resize(self, call: _Call) -> Change | None:
+    def _expect_resize(self, call: Call) -> Change | None:
         file, link = self._find_named(call)
         if file is None:
             return None
@@ -233,7 +237,7 @@ class Changes:
 
         return Change(finish, reader=reader)
 
-    def _expect_open(self, call: _Call) -> Change | None:
+    def _expect_open(self, call: Call) -> Change | None:
         flags = read_open_flags(call.process, call.name, call.arguments)
         is_nameless = flags & os.O_TMPFILE == os.O_TMPFILE
         if not (is_nameless or flags & (os.O_CREAT | os.O_TRUNC)):
@@ -254,7 +258,7 @@ class Changes:
     def _make(self, path: str, about: os.stat_result) -> None:
         self._files.make(path, about)
 
-    def _expect_name(self, call: _Call) -> Change | None:
+    def _expect_name(self, call: Call) -> Change | None:
         """Expect a new folder, symbolic link or hard link."""
         path = call.find_name()
         if not self._files.covers(path):
@@ -277,13 +281,13 @@ class Changes:
 
         return Change(finish)
 
-    def _expect_delete(self, call: _Call) -> Change | None:
+    def _expect_delete(self, call: Call) -> Change | None:
         path = call.find_name()
         if self._is_known(path):
             return Change(lambda _: self._files.delete(path))
         return _NO_CHANGE if self._files.covers(path) else None
 
-    def _expect_rename(self, call: _Call) -> Change | None:
+    def _expect_rename(self, call: Call) -> Change | None:
         path = call.find_name()
         target = call.find_name(f"second {call.form}")
         is_exchange = call.name == "renameat2" and bool(call.arguments[4] & _RENAME_EXCHANGE)
@@ -310,13 +314,15 @@ class Changes:
             self._files.compare(folder, self._mapped.writable, is_quick=False)
         self._files.note("sync-all")
 
-    def _expect_attributes(self, call: _Call) -> Change | None:
+    def _expect_attributes(self, call: Call) -> Change | None:
         file, link = self._find_named(call)
         if file is None:
             return None
-        return Change(lambda _: self._files.compare_attributes(file, Path(link).stat()))
+        if "utime" in call.name:
+            return Change(lambda _: self._files.note("times", file))
+        return Change(lambda _: self._files.compare_attributes(file, link, Path(link).stat()))
 
-    def _expect_map(self, call: _Call) -> Change | None:
+    def _expect_map(self, call: Call) -> Change | None:
         _, length, protection, flags = call.arguments[:4]
         if not flags & mmap.MAP_SHARED or flags & mmap.MAP_ANONYMOUS:
             return None
@@ -329,21 +335,21 @@ class Changes:
             is_alone=False,
         )
 
-    def _expect_protect(self, call: _Call) -> Change | None:
+    def _expect_protect(self, call: Call) -> Change | None:
         address, length, protection = call.arguments[:3]
         if not (protection & mmap.PROT_WRITE and self._mapped.may_be_at(address, length)):
             return None
-        files = self._mapped.list_at(call.process, address, length)
+        files = [part[0] for part in self._mapped.list_at(call.process, address, length)]
         return Change(lambda _: self._mapped.writable.update(files), is_alone=False)
 
-    def _expect_ring(self, call: _Call) -> Change | None:
+    def _expect_ring(self, call: Call) -> Change | None:
         flags_address = call.arguments[1] + 8  # in `struct io_uring_params`
         if read_number(call.process, flags_address) & _RING_POLLS:
             raise UnseenError("io_uring", "")
         return None
 
 
-def _read_offset_and_flags(call: _Call, link: str) -> tuple[int, int]:
+def read_offset_and_flags(call: Call, link: str) -> tuple[int, int]:
     """Return where a write goes unless it appends, and its flags as those of `open`."""
     match = _POSITION_AND_FLAGS.match(Path(link.replace("/fd/", "/fdinfo/")).read_bytes())
     if match is None:

@@ -29,10 +29,14 @@ class MappedFiles:
         """Return quickly whether some process may have a read-only mapping in this range."""
         return any(_overlap(address, length, *other) for other in self._read_only)
 
-    def list_at(self, process: Path, address: int, length: int) -> list[File]:
-        """Return the data files that a process has mapped in a range of addresses."""
-        mappings = self._read(process)
-        return [*{it: 0 for it, at, size, _ in mappings if _overlap(address, length, at, size)}]
+    def list_at(self, process: Path, address: int, length: int) -> list[tuple[File, int, int]]:
+        """Return the parts of data files in a range of addresses: file, offset and length."""
+        parts = []
+        for file, at, size, offset, _ in self._read(process):
+            if _overlap(address, length, at, size):
+                start, end = max(address, at), min(address + length, at + size)
+                parts.append((file, offset + start - at, end - start))
+        return parts
 
     def refresh(self, pids: Iterable[int]) -> None:
         """Keep just the mappings that these processes have now."""
@@ -44,16 +48,16 @@ class MappedFiles:
                 for thread in Path(f"/proc/{pid}/task").iterdir():
                     if (thread / "statm").read_bytes().startswith(b"0 "):
                         continue
-                    for file, address, length, is_writable in self._read(thread):
+                    for file, address, length, _, is_writable in self._read(thread):
                         self.add(file, address, length, is_writable=is_writable)
                     break
 
-    def _read(self, process: Path) -> Iterator[tuple[File, int, int, bool]]:
+    def _read(self, process: Path) -> Iterator[tuple[File, int, int, int, bool]]:
         for line in (process / "maps").read_bytes().splitlines():
-            addresses, rights, _, _, inode, *path = line.split(maxsplit=5)
+            addresses, rights, offset, _, inode, *path = line.split(maxsplit=5)
             if rights.endswith(b"s") and path and (file := self._find(path[0], int(inode))):
                 start, end = (int(address, 16) for address in addresses.split(b"-"))
-                yield file, start, end - start, b"w" in rights
+                yield file, start, end - start, int(offset, 16), b"w" in rights
 
     def _find(self, listed_path: bytes, inode: int) -> File | None:
         path = os.fsdecode(listed_path)
