@@ -10,6 +10,8 @@ from pathlib import Path
 
 from expected import DEFECTS, FAULTS, Defect
 
+from splitbrain.core.verdict import Status
+from splitbrain.engine.report.sweep_text import explain_doubt
 from splitbrain.engine.store.sweep_file import SWEEP_FILE, SWEEPS, Outcome, Sweep, Trial, read_sweep
 
 HERE = Path(__file__).resolve().parent
@@ -59,7 +61,7 @@ def count_reached(trials: Sequence[Trial]) -> int:
 
 def list_problems(sweep: Sweep, defects: Sequence[Defect]) -> list[str]:
     """Return how a sweep differs from what is expected of it."""
-    undecided = [sweep.problem] if sweep.problem and not sweep.findings else []
+    undecided = [explain_doubt(sweep)] if sweep.status is Status.UNKNOWN else []
     missed = [
         f"missed: {defect.name}"
         for defect in defects

@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Unpack
+from typing import TYPE_CHECKING, Any, Protocol, Unpack
 
 import pytest
 
@@ -34,14 +34,21 @@ if TYPE_CHECKING:  # these modules import numpy, which takes a while and starts 
     from splitbrain.pytest_plugin.arguments import HuntArguments, RunArguments, StartArguments
     from splitbrain.pytest_plugin.steps.block import Block
     from splitbrain.pytest_plugin.steps.cluster import LiveCluster
-    from splitbrain.pytest_plugin.sweeping.witness import Witness
     from splitbrain.runs.hosts.kept_hosts import KeptHosts
+    from splitbrain.search.sweep.kind import Probe
     from splitbrain.shrinking.recheck import Recheck
 
 __tracebackhide__ = True  # pytest shows the line of the test instead
 
 
-WITNESS: pytest.StashKey[Witness] = pytest.StashKey()
+class _BlockProvider(Protocol):
+    def provide_block(
+        self, make_own: Callable[[], Block], make_swept: Callable[[Probe], Block]
+    ) -> Block:
+        """Return what `start` gives a test that is being swept."""
+
+
+WITNESS: pytest.StashKey[_BlockProvider] = pytest.StashKey()
 """Set in a session that runs a test for a sweep."""
 
 _OUTCOMES_KEPT = 3
@@ -217,13 +224,10 @@ class Runner:
             return make_block(self, script, {})
         # The cluster of a sweep's trial may outlive this runner and the session's hosts.
         lasting = replace(self, unfinished=Unfinished(), hosts=None)
-        stand_in: Block = witness.provide_block(
+        return witness.provide_block(
             partial(make_block, self, script, {}),
-            partial(
-                make_block, lasting, witness.job.probe.prepare(script), witness.job.probe.arguments
-            ),
+            lambda probe: make_block(lasting, probe.prepare(script), probe.arguments),
         )
-        return stand_in
 
     def _run(
         self,

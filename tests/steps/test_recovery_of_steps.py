@@ -116,7 +116,7 @@ def test_a_sweep_needs_no_recorded_call_after_its_own_fault(start_store, is_tria
     witness = Witness(Job(probe=None, patience_s=60, has_fault=is_trial))
     with (
         nullcontext() if is_trial else pytest.raises(AssertionError, match="no recorded call"),
-        witness.provide_block(make_block, make_block) as cluster,
+        witness.provide_block(make_block, lambda _probe: make_block()) as cluster,
     ):
         with cluster.record("write", "k", 1):
             pass

@@ -1,22 +1,31 @@
 """The block of `cluster.attempt`, which marks the calls that a sweep may make fail."""
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Self
+from typing import Protocol, Self
 
 from splitbrain.core.errors import UsageError
 from splitbrain.pytest_plugin.steps.handle import Handle
 
-if TYPE_CHECKING:
-    from splitbrain.pytest_plugin.sweeping.witness import Witness
-
 __tracebackhide__ = True
+
+
+class Follower(Protocol):
+    """What a cluster tells the sweep that follows its test: see `sweeping/witness.py`."""
+
+    def begin_attempt(self) -> None: ...
+
+    def end_attempt(self, error: BaseException | None, ignored: tuple[type, ...]) -> bool: ...
+
+    def end_probe(self) -> None: ...
+
+    def release(self) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
 class Attempt(Handle):
     """A part of a test that may give up under a sweep. Without a sweep it catches nothing."""
 
-    _witness: Witness | None = field(repr=False)
+    _witness: Follower | None = field(repr=False)
     _ignored: tuple[type[Exception], ...] = field(repr=False)
     error: BaseException | None = None
     """The exception with which the block has given up."""

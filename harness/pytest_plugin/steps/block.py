@@ -60,7 +60,7 @@ from splitbrain.util.interruptions import is_from_signal_handler
 
 if TYPE_CHECKING:
     from splitbrain.pytest_plugin.results import Checked
-    from splitbrain.pytest_plugin.sweeping.witness import Witness
+    from splitbrain.pytest_plugin.steps.attempt import Follower
     from splitbrain.pytest_plugin.unfinished import Unfinished
 
 __tracebackhide__ = True
@@ -189,7 +189,7 @@ class Block:
         """Whether a test has ended this shared cluster before its fixture did."""
         return self._connection.ended_with is not None
 
-    def admit(self, witness: Witness) -> None:
+    def admit(self, witness: Follower) -> None:
         """Let a sweep follow what the test does with this block's cluster."""
         self._cluster._witness = witness  # noqa: SLF001 - it is hidden from tests
         self._cluster._sweep_calls = SweepCalls(self._connection, self._cluster, self._after_crash)  # noqa: SLF001

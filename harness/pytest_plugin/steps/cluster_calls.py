@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Unpack
+from typing import Unpack
 
 import msgspec
 
@@ -32,7 +32,7 @@ from splitbrain.core.script import (
 from splitbrain.core.value import Value
 from splitbrain.pytest_plugin.guards import defer_mistake
 from splitbrain.pytest_plugin.steps.addresses import Addresses
-from splitbrain.pytest_plugin.steps.attempt import Attempt
+from splitbrain.pytest_plugin.steps.attempt import Attempt, Follower
 from splitbrain.pytest_plugin.steps.client import LiveClient
 from splitbrain.pytest_plugin.steps.conditions import await_condition
 from splitbrain.pytest_plugin.steps.connection import (
@@ -46,9 +46,6 @@ from splitbrain.pytest_plugin.steps.handle import Handle
 from splitbrain.pytest_plugin.steps.operating import OperatingCalls
 from splitbrain.pytest_plugin.steps.recorded import RecordedOperation
 from splitbrain.pytest_plugin.steps.thread_errors import TakesSteps
-
-if TYPE_CHECKING:
-    from splitbrain.pytest_plugin.sweeping.witness import Witness
 
 __tracebackhide__ = True
 
@@ -123,7 +120,7 @@ class ClusterCalls(OperatingCalls):
 
     has_finished = False
     """Whether the test has called `finish`."""
-    _witness: Witness | None = None
+    _witness: Follower | None = None
     """Set if this run of the test belongs to a sweep."""
 
     @property

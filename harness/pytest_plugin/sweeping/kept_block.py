@@ -1,19 +1,15 @@
 """Keeps the cluster of a swept test beyond its `with` block, and reads the verdict of its run."""
 
-from typing import TYPE_CHECKING
-
 from splitbrain.core.rules import Action, Rule
 from splitbrain.core.run import RunResult
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
+from splitbrain.pytest_plugin.steps.attempt import Follower
 from splitbrain.pytest_plugin.steps.block import Block
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.search.sweep.daemon_endings import has_daemon_given_up
 from splitbrain.search.sweep.judge import Failure, RunVerdict
 from splitbrain.search.sweep.kind import Hit
 from splitbrain.search.sweep.witness import describe_error
-
-if TYPE_CHECKING:
-    from splitbrain.pytest_plugin.sweeping.witness import Witness
 
 __tracebackhide__ = True
 
@@ -42,7 +38,7 @@ class KeptBlock:
         checked = None if self.cluster is None else self.block.result
         return None if checked is None else checked.result
 
-    def enter(self, witness: Witness) -> LiveCluster:
+    def enter(self, witness: Follower) -> LiveCluster:
         if self.cluster is None:
             self.cluster = self.block.__enter__()
             self.block.admit(witness)

@@ -9,6 +9,7 @@ from typing import Self
 
 import pytest
 
+from splitbrain.engine.report.durations import NS_PER_S, duration_text
 from splitbrain.engine.report.glyphs import UNICODE
 from splitbrain.engine.report.sweep_text import describe_counts, describe_finding, describe_sweep
 from splitbrain.engine.store.sweep_file import Outcome, Sweep
@@ -32,6 +33,7 @@ class Progress:
         self._overwrites = self._terminal is not None and sys.stdout.isatty()
         self._has_status_line = False
         self._shown_s = time.monotonic()
+        self._trials_began_s: float | None = None
         self._shown_failures: set[tuple[str, str]] = set()
 
     def __enter__(self) -> Self:
@@ -46,6 +48,8 @@ class Progress:
         return bool(self._interrupts)
 
     def show(self, sweep: Sweep) -> None:
+        if sweep.trials and self._trials_began_s is None:
+            self._trials_began_s = time.monotonic()
         for finding in sweep.findings:
             failure = (finding.failure.symptom, finding.failure.line)
             if finding.accepted is None and failure not in self._shown_failures:
@@ -62,6 +66,8 @@ class Progress:
         done = len(sweep.trials) - sweep.counts.get(Outcome.NOT_TRIED, 0)
         counts = describe_counts(sweep, is_over=False)
         status = f"{done} of {len(sweep.trials)} trials: {counts}".removesuffix(": ")
+        if (left_s := self._estimate_rest_s(sweep, done)) is not None:
+            status += f"; about {duration_text(round(left_s) * NS_PER_S)} left"
         status = "stopping" if self._interrupts else status if sweep.trials else "recording"
         if self._overwrites:
             width = shutil.get_terminal_size().columns - 1
@@ -69,6 +75,13 @@ class Progress:
             self._has_status_line = True
         else:
             self._write_lines([f"  {status}"])
+
+    def _estimate_rest_s(self, sweep: Sweep, done: int) -> float | None:
+        """Go by the trials that have ended, or else by the test's first run."""
+        if self._trials_began_s is None or done == len(sweep.trials):
+            return None
+        each_s = (time.monotonic() - self._trials_began_s) / done if done else sweep.plain_s
+        return max(1.0, each_s * (len(sweep.trials) - done))
 
     def conclude(self, sweep: Sweep, folder: Path) -> None:
         """Show a sweep that has passed. pytest shows the others, among its failures."""

@@ -92,7 +92,8 @@ class ServedTest:
 
     def _perform(self, job: Job, folder: Path) -> Testimony:
         config = self._config
-        witness = self._witness = config.stash[WITNESS] = Witness(job)
+        witness = self._witness = Witness(job)
+        config.stash[WITNESS] = witness
         config.option.splitbrain_store = str(folder)
         temporary = Path(tempfile.mkdtemp(prefix="sweep-")).resolve()
         # pytest would empty the directory of the session that is sweeping.

@@ -32,7 +32,7 @@ from splitbrain.search.sweep.judge import (
     judge_trial,
     wants_second_round,
 )
-from splitbrain.search.sweep.kind import Hit, Judge, Replacement
+from splitbrain.search.sweep.kind import Hit, Judge, Probe, Replacement
 from splitbrain.search.sweep.witness import Job, Testimony, describe_error
 
 __tracebackhide__ = True
@@ -95,12 +95,12 @@ class Witness:
     # The test's cluster.
 
     def provide_block(
-        self, make_own: Callable[[], Block], make_swept: Callable[[], Block]
+        self, make_own: Callable[[], Block], make_swept: Callable[[Probe], Block]
     ) -> Block:
         """Return what `start` gives the test: a stand-in for its first cluster."""
         if self._kept is None:
             self._cluster_count = 1
-            self._kept = KeptBlock(make_swept(), has_fault=self.job.has_fault)
+            self._kept = KeptBlock(make_swept(self.job.probe), has_fault=self.job.has_fault)
         elif not (self._kept.is_kept and self._is_second_round):
             self._cluster_count += 1
             self.release()

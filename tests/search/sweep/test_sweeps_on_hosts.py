@@ -65,13 +65,15 @@ def cluster(splitbrain_module):
         yield cluster
 
 @pytest.mark.splitbrain_sweep("request-lost@clients/n1/PUSH", "request-lost@clients/n1/POP")
-def test_it(cluster):
+@pytest.mark.parametrize("anything", [uuid.uuid4().hex])
+def test_it(cluster, anything):
     assert count(cluster, "locks") == 0, "still locked"
     call(cluster, "PUSH locks")
     call(cluster, "POP locks")
 """)
     output = project.run_pytest(exit_code=1)
-    assert project.read_outcomes() == {
+    assert "repeat python -m pytest test_it.py::test_it --splitbrain-sweep=" in output
+    assert project.read_outcomes("]") == {
         "request-lost@clients/n1/PUSH": Outcome.GAVE_UP,
         "request-lost@clients/n1/POP": Outcome.FAILED,
     }
@@ -171,8 +173,9 @@ def test_it(splitbrain):
         call(cluster, "PUSH jobs")
     assert cluster.result.valid
 """)
-    output = project.run("pytest --splitbrain-sweep=reply-lost", 0)
-    assert [*project.read_outcomes().values()] == [Outcome.GAVE_UP]
+    output = project.run("pytest --splitbrain-sweep=reply-lost", 1)
+    assert [*project.read_outcomes().values()] == [Outcome.UNKNOWN]
+    assert "the test has given up, and cannot pass twice" in output
     assert "not swept: whether the system is usable" in output
 
 
@@ -191,14 +194,14 @@ def test_simulated(splitbrain):
         cluster.wait_for_operations(50)
 """)
     output = project.run_pytest("--splitbrain-sweep", exit_code=1)
-    assert "3 failed" in output
+    assert "2 failed, 1 passed" in output
     assert "sweeping test_fails" not in output
-    assert "unknown: the test has no point to sweep" in output
+    assert "not swept: test_it.py::test_silent: the test has no point to sweep" in output
     assert "not swept: a sweep needs embedded hosts or Vagrant, not sim" in output
 
     selection = "--splitbrain-sweep=reply-lost@clients/n1/PUSH"
     output = project.run_pytest("-k", "silent", selection, exit_code=1)
-    assert "unknown: reply-lost@clients/n1/PUSH was not reached" in output
+    assert "not reached: reply-lost@clients/n1/PUSH: the point did not come" in output
 
 
 @pytest.mark.slow("CI has whole sweeps of tests that are written in the plain style")
