@@ -101,7 +101,7 @@ def describe_sweep(sweep: Sweep, folder: Path) -> list[str]:
     return lines
 
 
-def _make_accept_line(store: str, name: str) -> str:
+def _make_accept_line(store: Path, name: str) -> str:
     return f"  accept {command_line('accept', name, '--store', store, '--reason')} WHY"
 
 

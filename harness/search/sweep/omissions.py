@@ -34,7 +34,7 @@ def list_omissions(
     for symptom, subject, why in rows:
         entry = find_accepted_trial(accepted, test, subject, symptom)
         text = f"{why.text} ({why.line})" if why.line else why.text
-        alike[symptom, text, entry and entry.reason][subject] = why.output
+        alike[symptom, text, None if entry is None else entry.reason][subject] = why.output
     return [
         Omission(
             name=name_finding(test, symptom, next(iter(outputs))),

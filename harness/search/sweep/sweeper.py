@@ -7,6 +7,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import wait
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,6 +18,7 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.cluster.message_secrets import is_named_by_secret
+from splitbrain.engine.controller.background import in_background
 from splitbrain.engine.findings.accepted import AcceptedFinding, matches_trial
 from splitbrain.engine.report.page.sweep_page import render_sweep_page
 from splitbrain.engine.store.sweep_file import (
@@ -46,6 +48,7 @@ _LEAST_GRACE_S = 10.0
 _GRACE_IN_RECORDINGS = 3
 """After the budget, a try may go on until it is older than this, and those seconds."""
 _HOPELESS_TRIALS = 3
+_POLL_S = 0.1
 _TOO_LATE = "the time was over before the first trial; raise --splitbrain-sweep-for"
 _UNFINISHED = "the sweep has not ended"
 _SECRET_NAME = "names a point by a password, and no point has such a name any more"
@@ -240,7 +243,11 @@ class Sweeper:
         """Find the points and the trials, and return the kind of each trial."""
         kinds: list[PointKind] = []
         for kind, recordings in zip(self._kinds, baseline.recordings, strict=True):
-            survey = self._request.selection.narrow(kind, kind.survey(recordings))
+            surveying = in_background(partial(kind.survey, recordings), "find points")
+            while not wait([surveying], _POLL_S).done:
+                if self._listener.is_interrupted():
+                    return kinds
+            survey = self._request.selection.narrow(kind, surveying.result())
             self._points += survey.points
             self._trials += survey.trials
             self._not_swept += survey.not_swept

@@ -85,7 +85,7 @@ def _choose_failure(
         for failure in trial.failures
     ]
     failure, entry = min(zip(trial.failures, entries, strict=True), key=lambda it: bool(it[1]))
-    return failure, entry and entry.reason
+    return failure, None if entry is None else entry.reason
 
 
 def _identify_parties(point: Point) -> tuple[str, ...]:

@@ -1,6 +1,7 @@
 """A whole sweep without processes or hosts: its repeats, its files, and when it must not pass."""
 
 import shutil
+import threading
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -223,6 +224,13 @@ def test_a_try_that_was_interrupted_says_nothing(sweep):
     outcomes = [trial.outcome for trial in result.trials]
     assert outcomes == [Outcome.SURVIVED, Outcome.NOT_TRIED, Outcome.NOT_TRIED]
     assert (result.findings, result.problem) == ([], "the sweep was interrupted")
+
+
+def test_an_interruption_does_not_wait_for_the_points_to_be_found(sweep):
+    kind, is_over = Kind({"a": SURVIVED}), threading.Event()
+    kind.survey = lambda _: (kind.tried.append("survey"), is_over.wait())
+    assert sweep(kind, stop_after="survey").problem == "the sweep was interrupted"
+    is_over.set()
 
 
 def test_no_trial_begins_after_the_time_budget(sweep):

@@ -39,6 +39,7 @@ class FileRecorder:
 
     run: RunState
     _problem: str | None = "the daemons were running before the run"
+    _cannot_trace: bool = False
 
     def begin(self, specs: Specs) -> None:
         """Call it before the first daemon starts."""
@@ -57,12 +58,12 @@ class FileRecorder:
         run = self.run
         if not run.plan.is_recording_files:
             return
-        recording = FileRecording(problem=self._problem)
+        recording = FileRecording(problem=self._problem, is_lost=self._cannot_trace)
         if self._problem is None:
             try:
                 recording = self._collect()
             except RemoteError as error:
-                recording = FileRecording(problem=f"the record was lost: {error}")
+                recording = FileRecording(problem=f"the record was lost: {error}", is_lost=True)
         if isinstance(run.directory, RunDirectory):
             run.directory.write(RECORDING_FILE, msgspec.msgpack.encode(recording))
 
@@ -75,7 +76,9 @@ class FileRecorder:
             return "no daemon declares `data_dirs`"
         if not system.survives_full_stop or Facts(system.facts).tolerates_memory_loss is not None:
             return "the system does not promise to survive a crash of all its nodes"
-        return cluster.data_files.cannot_trap()
+        reason = cluster.data_files.cannot_trap()
+        self._cannot_trace = reason is not None
+        return reason
 
     def _collect(self) -> FileRecording:
         run = self.run

@@ -223,7 +223,9 @@ class CrashSteps:
             yield from await_thread(check.perform)
         finally:
             first_exit = self._recoveries[-1].first_exit or check.first_exit
-            self._recoveries[-1] = structs.replace(self._recoveries[-1], first_exit=first_exit)
+            self._recoveries[-1] = structs.replace(
+                self._recoveries[-1], first_exit=first_exit, has_read=self._operations.has_read
+            )
         if check.first_exit is None:
             self._slowest_s = max(self._slowest_s, time.monotonic() - began_s)
 

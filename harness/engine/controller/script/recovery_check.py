@@ -1,8 +1,9 @@
 """Starts the daemons after a crash, and waits until the system serves.
 
-Each wait ends as soon as a daemon exits. That daemon gets one more start, as under a service
-manager, and the check begins again. A screening has one short deadline for all waits. Otherwise
-the daemons get their `ready_timeout_s`, and then the system gets its recovery bound.
+Each wait ends as soon as a daemon exits. That daemon gets one more start, and the check begins
+again. If it then starts, that is still an outage, unless it has `restarts=True`: nobody else would
+have started it again. A screening has one short deadline for all waits. Otherwise the daemons get
+their `ready_timeout_s`, and then the system gets its recovery bound.
 """
 
 import math
@@ -13,6 +14,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
+
+from msgspec import structs
 
 from splitbrain.core.crash_states import RestoreImage, Trouble
 from splitbrain.core.facets import KEPT_DOWN
@@ -30,6 +33,7 @@ from splitbrain.user_code.role_systems import parts_of
 from splitbrain.user_code.tracebacks import step_error_text
 
 NO_RECOVERY = "no-recovery"
+_ONLY_SECOND = "it starts only at the second attempt; if a supervisor does that, set restarts=True"
 _POLL_S = 0.01
 _RETRY_S = 0.05
 _PEERS_S = 3.0
@@ -74,23 +78,30 @@ class RecoveryCheck:
             for node in nodes:
                 self._mark(node, [spec.name for spec in self._daemons.get_specs(node)], ACTION_MARK)
         starting, retried = nodes, set()
+        unsupervised: Trouble | None = None
         while True:
             try:
                 self._start(starting)
-                return self._check()
+                self._check()
+                break
             except _ExitError as error:
                 node, names = error.args
-                words = self._daemons.last_lines(node, names[0])
-                text = f"{names[0]} on {node} exits: {words}"
+                lasting = {it.name for it in self._daemons.get_specs(node) if it.restarts}
+                name = min(names, key=lasting.__contains__)
+                words = self._daemons.last_lines(node, name)
+                text = f"{name} on {node} exits: {words}"
+                trouble = Trouble(symptom=NO_RECOVERY, text=text, signature=words, is_outage=True)
                 if node in retried:
-                    trouble = Trouble(
-                        symptom=NO_RECOVERY, text=text, signature=words, is_outage=True
-                    )
                     raise TroubleError(trouble) from None
+                if name not in lasting:
+                    text_of_both = f"{text}; {_ONLY_SECOND}"
+                    unsupervised = unsupervised or structs.replace(trouble, text=text_of_both)
                 self.first_exit = self.first_exit or text
                 retried.add(node)
                 starting = (node,)
                 self._prepare_second_start(node, names)
+        if unsupervised is not None:
+            raise TroubleError(unsupervised)
 
     def _prepare_second_start(self, node: str, names: list[str]) -> None:
         if self.patience_s is None:

@@ -44,6 +44,7 @@ class RecoveryOperations:
     def __init__(self, experiment: Experiment, workers: EventInterpreter) -> None:
         self._experiment = experiment
         self._workers = workers
+        self.has_read = False
         self._clients: list[Worker] = []
         self._numbers = itertools.count(_FIRST_VALUE, 2)
         self._keys: dict[str, Value] = {}
@@ -85,6 +86,7 @@ class RecoveryOperations:
             is_needed = key in self._stored_keys or (operation.key is None and self._stored_keys)
             if reply.outcome == "ok":
                 errors[key] = None
+                self.has_read = True
             elif is_needed:
                 errors.setdefault(key, f"the key {key} cannot be read: {reply.error}")
             if reply.outcome != "ok" and not is_absent and is_late():
