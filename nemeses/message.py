@@ -12,7 +12,7 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.core.effects import Effect
-from splitbrain.core.errors import NotTriggeredYetError, UsageError
+from splitbrain.core.errors import HarnessError, NotTriggeredYetError, UsageError
 from splitbrain.core.facets import CLIENTS, Testbed
 from splitbrain.core.fault import ClusterView, DrawContext, Fault, Injection, ResolvedFault
 from splitbrain.core.fault_targets import nodes_of
@@ -42,6 +42,9 @@ class MessageParameters(msgspec.Struct, frozen=True, kw_only=True):
         pattern = Pattern.parse(self.at)
         if pattern.reply and not self.shape.is_at_reply:
             raise UsageError(f"{self.shape} strikes before any reply", advice="leave out /reply=")
+        if pattern.counts_writes and self.shape.is_at_reply:
+            advice = "use request-lost or killed-before"
+            raise UsageError(f"{self.shape} strikes at a reply, not at a write", advice=advice)
         if pattern.client == CLIENTS and self.shape.kills_client:
             advice = "run that code as a daemon of a node, or use reply-lost or request-lost"
             raise UsageError("the test's own process is never killed", advice=advice)
@@ -86,7 +89,7 @@ class MessageFault(VariedFault[MessageParameters]):
         """Set the traps, and strike on the first node that has caught the message.
 
         The proof is a `Hit`, the node that it "struck_on", and how long ago that was ("away_s").
-        Raises: NotTriggeredYetError until then.
+        Raises: NotTriggeredYetError until then, HarnessError if a kill ends no process.
         """
         taps = require_facet(testbed.taps, UNSUPPORTED)
         parameters = self.read_parameters(resolved.fault)
@@ -98,7 +101,7 @@ class MessageFault(VariedFault[MessageParameters]):
             raise NotTriggeredYetError(f"{came} like {parameters.at} came")
 
         if trap.kills:
-            testbed.daemons.kill(layer, [node])
+            _kill(testbed, layer, node)
         hit = taps.strike(layer, node)
         taps.heal(layer)  # other nodes may hold a message too
 
@@ -117,6 +120,17 @@ class MessageFault(VariedFault[MessageParameters]):
             require_ready(testbed, injection.resolved.nodes)
 
 
+def _kill(testbed: Testbed, layer: str, node: str) -> None:
+    """Kill a node's daemons, and the test's commands there. Raises: HarnessError if none dies."""
+    answers = msgspec.convert(testbed.daemons.kill(layer, [node]), dict[str, dict[str, object]])
+    by_daemon = answers.get(node, {})
+    command_count = require_facet(testbed.taps, UNSUPPORTED).kill_commands(node)
+    if "unproved" in by_daemon:
+        raise HarnessError(str(by_daemon["unproved"]))
+    if not (command_count or any(by_daemon.values())):
+        raise HarnessError(f"no daemon or command ran on {node}, so the kill has ended no process")
+
+
 def _make_trap(parameters: MessageParameters, testbed: Testbed) -> MessageTrap:
     pattern = parameters.read_pattern()
     if pattern.client == CLIENTS:
@@ -132,6 +146,7 @@ def _make_trap(parameters: MessageParameters, testbed: Testbed) -> MessageTrap:
         after=pattern.after,
         reply=pattern.reply,
         nth=pattern.nth,
+        counts_writes=pattern.counts_writes,
         is_reply=parameters.shape.is_at_reply,
         kills=parameters.shape.kills,
         is_at_client=parameters.shape.kills_client,

@@ -47,6 +47,7 @@ from splitbrain.core.start_order import awaited_daemons, stop_order
 from splitbrain.core.system import DaemonSpec
 from splitbrain.core.value import Value
 from splitbrain.user_code.tracebacks import located_error
+from splitbrain.util.own_polls import call_as_own_poll
 from splitbrain.util.polling import pause_after, shorten_early_pause, wait_until
 
 logger = logging.getLogger(__name__)
@@ -785,7 +786,7 @@ def _check_once(spec: DaemonSpec, host: Host, limit_s: float) -> str | None:
     def check() -> None:
         assert spec.ready is not None
         try:
-            answers.append(spec.ready(host))
+            answers.append(call_as_own_poll(spec.ready, host))
         except ERRORS_AND_EXITS as error:  # a starting system refuses connections
             answers.append(error)
 

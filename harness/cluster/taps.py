@@ -1,14 +1,18 @@
 """The `taps` facet: the controller's side of the nodes' taps."""
 
+import socket
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Any
 
 import msgspec
 from msgspec import structs
 
-from splitbrain.cluster.agent.network.message_tap import MOST_RECORDED
+from splitbrain.cluster.agent import processes
+from splitbrain.cluster.agent.network.message_tap import MOST_RECORDED, POLL_MARK
 from splitbrain.cluster.agent_client import AgentChannel, ask
 from splitbrain.cluster.host_facets import HostFacet
 from splitbrain.cluster.parallel import on_nodes
@@ -16,6 +20,7 @@ from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.tcp_messages import Hit, Message, MessageTrap, Recording
 from splitbrain.core.value import Value
+from splitbrain.util.own_polls import IS_OWN_POLL
 
 _WATCH = "watch"
 _CLOCK_READINGS = 3
@@ -49,24 +54,29 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
         self.apply_layer(layer, {node: {"action": "record"} for node in self._addresses})
 
     def list_recorded(self, layer: str) -> Recording:
-        notes = []
+        gaps = {}
 
         def fetch(node: str) -> list[Message]:
             try:
                 recorded = self._act(node, "list", layer)["recorded"]
             except RemoteError as error:
-                notes.append(f"the messages that {node} has got are lost: {error}")
+                gaps[f"{node}/messages"] = f"the messages that {node} has got are lost: {error}"
                 return []
             if (node, layer) in self._rebooted:
-                notes.append(f"the messages that {node} got before its reboot are lost")
-            if len(recorded) >= MOST_RECORDED:
-                notes.append(f"only the first {MOST_RECORDED:,} messages of {node} were recorded")
+                gaps[f"{node}/reboot"] = (
+                    f"the messages that {node} got before its reboot are lost: kill it instead"
+                )
+            if sum(not it["write"] for it in recorded) >= MOST_RECORDED:
+                gaps[f"{node}/many-messages"] = (
+                    f"only the first {MOST_RECORDED:,} messages of {node} were recorded: "
+                    "shorten the test, or put what matters into attempt()"
+                )
             clock = self._compare_clock(node)
             return [_read_message(fields, *clock) for fields in recorded]
 
         by_node = on_nodes(self._layers.targets(layer), fetch)
         messages = sorted((it for some in by_node.values() for it in some), key=lambda it: it.at_ns)
-        return Recording(tuple(messages), notes=tuple(notes))
+        return Recording(tuple(messages), gaps=gaps)
 
     def arm(self, layer: str, nodes: Sequence[str], trap: MessageTrap) -> tuple[str | None, int]:
         wanted = {**msgspec.to_builtins(trap), "strikes_itself": len(nodes) == 1}
@@ -85,6 +95,12 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
         message = _read_message(caught["message"], ahead_ns, error_ns)
         return Hit(message=message, struck_ns=caught["struck_ns"] - ahead_ns)
 
+    def mark_command(self, argv: Sequence[str]) -> Sequence[str]:
+        return ("env", f"{processes.MARK}={processes.COMMANDS.mark}", *argv)
+
+    def kill_commands(self, node: str) -> int:
+        return len(ask(self._host(node), "kill-commands", {})["killed"])
+
     def has_replied_since(self, since_ns: int) -> bool:
         def has_replied(node: str) -> bool:
             with suppress(RemoteError):  # the node is down
@@ -96,6 +112,7 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
         return any(on_nodes(self._layers.targets(_WATCH), has_replied).values())
 
     def _apply(self, node: str, layer: str) -> Value:
+        _mark_own_polls()
         names: dict[str, Value] = {address: name for name, address in self._addresses.items()}
         setting: dict[str, Value] = {
             "address": self._addresses[node],
@@ -118,6 +135,18 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
                 return 0, 0
             readings.append((now_ns - (before_ns + after_ns) // 2, (after_ns - before_ns) // 2))
         return min(readings, key=lambda reading: reading[1])
+
+
+@cache
+def _mark_own_polls() -> None:
+    """Have the taps ignore the connections of the harness's questions, from now on."""
+
+    def mark(event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "socket.connect" and IS_OWN_POLL.get():
+            with suppress(OSError):  # it is no Internet socket
+                arguments[0].setsockopt(socket.IPPROTO_IP, socket.IP_TOS, POLL_MARK)
+
+    sys.addaudithook(mark)
 
 
 def _read_message(fields: Value, ahead_ns: int, error_ns: int) -> Message:

@@ -439,7 +439,7 @@ class FileTrap(_Fault, frozen=True, kw_only=True):
 
 
 class FailedFileCall(_Fault, frozen=True, kw_only=True):
-    """A trap that lets one call fail, which then changes nothing. It is chosen as by `FileTrap`."""
+    """A trap that lets one call fail. It is chosen as by `FileTrap`."""
 
     error: Literal["EIO", "ENOSPC"] = "EIO"
     call: FileCall = "any"
@@ -447,6 +447,8 @@ class FailedFileCall(_Fault, frozen=True, kw_only=True):
     nth: Annotated[int, msgspec.Meta(ge=1)] = 1
     daemon: str | None = None
     point: str | None = None
+    drops_data: bool = False
+    """Whether a failed sync loses what was written to its file since the trap was set."""
 
     def __post_init__(self) -> None:
         _check_point(self)
@@ -614,7 +616,13 @@ class Taps(_Layered, Protocol):
         """Let a layer catch nothing more."""
 
     def strike(self, layer: str, node: str) -> Hit:
-        """Drop the message that a node has caught, and reset its connection."""
+        """Drop the message that a node has caught, and end its connection."""
+
+    def mark_command(self, argv: Sequence[str]) -> Sequence[str]:
+        """Return a command of the test in a form that `kill_commands` finds."""
+
+    def kill_commands(self, node: str) -> int:
+        """Kill the marked commands of a node, and return how many processes that has ended."""
 
     def has_replied_since(self, since_ns: int) -> bool:
         """Return whether a node is known to have sent the clients data since a `Hit.struck_ns`."""

@@ -11,6 +11,9 @@ A *point* names a message by some of its words, so that it can be found again in
     worker/broker/BRPOP/reply=no-body          the first that lacks it
     clients/db/COMMIT/after=INSERT             the request before it had "INSERT"
     clients/db/any/nth=3                       the third request, whatever it says
+    clients/db/PUB/write=2                     the second *write* with that word
+
+A client may send several writes before a reply comes, and they are then one request.
 """
 
 import re
@@ -26,13 +29,14 @@ ANY = "any"
 UNSUPPORTED = "only embedded hosts and Vagrant can see single messages"
 _WORDS = r"(?:no-)?\w+(?:\.(?:no-)?\w+)*"
 _POINT = re.compile(
-    rf"([^/]+)/([^/]+)/({_WORDS})(?:/after=({_WORDS}))?(?:/reply=({_WORDS}))?(?:/nth=([1-9]\d*))?",
+    rf"([^/]+)/([^/]+)/({_WORDS})(?:/after=({_WORDS}))?(?:/reply=({_WORDS}))?"
+    r"(?:/(nth|write)=([1-9]\d*))?",
     re.ASCII,
 )
 
 
 class Shape(StrEnum):
-    """What happens at a message. Its connection is always reset, at both ends."""
+    """What happens at a message. Its connection is reset, or closed by the end that is killed."""
 
     REPLY_LOST = "reply-lost"
     REQUEST_LOST = "request-lost"
@@ -68,6 +72,8 @@ class Pattern(msgspec.Struct, frozen=True):
     reply: tuple[str, ...] = ()
     nth: int = 1
     """Counted for each pair of nodes, from the moment when the fault is armed."""
+    counts_writes: bool = False
+    """Whether it is tried on single writes, and not on whole requests."""
 
     @classmethod
     def parse(cls, name: str) -> Pattern:
@@ -75,13 +81,14 @@ class Pattern(msgspec.Struct, frozen=True):
         if (parts := _POINT.fullmatch(name)) is None:
             advice = "write CLIENT/SERVER/WORD.WORD, and perhaps /after=WORD, /reply=WORD, /nth=2"
             raise UsageError(f"{name!r} is not the name of a message", advice=advice)
-        client, server, *words, nth = parts.groups()
+        client, server, *words, counter, nth = parts.groups()
         request, after, reply = (() if it in (None, ANY) else (*it.split("."),) for it in words)
-        return cls(client, server, request, after, reply, int(nth or 1))
+        return cls(client, server, request, after, reply, int(nth or 1), counter == "write")
 
     def __str__(self) -> str:
         options = {"after": ".".join(self.after), "reply": ".".join(self.reply)}
-        options["nth"] = str(self.nth) if self.nth > 1 else ""
+        if self.counts_writes or self.nth > 1:
+            options["write" if self.counts_writes else "nth"] = str(self.nth)
         given = [f"{name}={value}" for name, value in options.items() if value]
         return "/".join([self.client, self.server, ".".join(self.request) or ANY, *given])
 
@@ -95,6 +102,7 @@ class MessageTrap(msgspec.Struct, frozen=True, kw_only=True):
     after: tuple[str, ...]
     reply: tuple[str, ...]
     nth: int
+    counts_writes: bool
     is_reply: bool
     is_at_client: bool
     """Whether the node looks at the connections that it has opened, or else at those to it."""
@@ -118,11 +126,15 @@ class Message(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     after: str = ""
     """The text of the request before that, or before this one."""
     is_encrypted: bool = False
+    write: int = 0
+    """If it is only one of the several writes of a request, its number there, from 1."""
     at_ns: int = 0
     """When it began, by `time.monotonic_ns` of this machine, give or take `error_ns`."""
     error_ns: int = 0
     line: SourceLine | None = None
     """The line of Python that the test was at, for a message of the clients."""
+    call_path: int = 0
+    """Within a recording, it is the same if the test came to that line through the same lines."""
 
 
 class Recording(msgspec.Struct, frozen=True):
@@ -131,8 +143,8 @@ class Recording(msgspec.Struct, frozen=True):
     messages: tuple[Message, ...] = ()
     parties: dict[str, str] = {}
     """By node, what the names of points call it: its role, or else its name or `ANY`."""
-    notes: tuple[str, ...] = ()
-    """What was not recorded, and why."""
+    gaps: dict[str, str] = {}
+    """What was not recorded and what to do, each under a name such as "n1/reboot"."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,6 +161,8 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """The position of that message in the first recording."""
     repeats: int = 1
     """For how many like messages it stands, such as polls."""
+    is_handshake: bool = False
+    """Whether it seems only to set up its connection."""
 
 
 class Points(msgspec.Struct, frozen=True):
@@ -166,7 +180,7 @@ class Hit(msgspec.Struct, frozen=True, kw_only=True):
     struck_ns: int
     """When the message was caught, on the clock of `Message.at_ns`."""
     killed: str | None = None
-    """The node whose daemons were killed."""
+    """The node whose daemons and commands were killed."""
 
 
 class HitSoFar(Hit, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextvars import copy_context
 
 from splitbrain.core.host import Topology
 from splitbrain.user_code.tracebacks import error_text
@@ -54,7 +55,8 @@ def ask_every_node[T](
             ended.put(node)
 
     for node in topology.nodes:
-        threading.Thread(target=put, args=(node,), name=f"ask-{node}", daemon=True).start()
+        run = copy_context().run  # see `util/own_polls.py`
+        threading.Thread(target=run, args=(put, node), name=f"ask-{node}", daemon=True).start()
     deadline_s = time.monotonic() + limit_s * topology.pace
     for _ in topology.nodes:
         try:

@@ -6,19 +6,27 @@ in the numbers of prepared statements, and in how the bytes are split into segme
 
 import json
 import random
+import re
 import struct
+import time
 import uuid
 from collections.abc import Iterator
 from email.utils import formatdate
+from itertools import accumulate, islice, product
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from msgspec import structs
 from scaling import scaled
 from tapped_wire import Link, Wire
 
 from splitbrain.cluster.agent.network.conversation import PAUSE_NS
+from splitbrain.cluster.agent.network.tcp_segments import ACK, PSH
 from splitbrain.cluster.message_points import find_points
-from splitbrain.core.tcp_messages import Points, Recording, Shape
+from splitbrain.core.tcp_messages import Message, Points, Recording, Shape
+from splitbrain.search.sweep import kind
+from splitbrain.search.sweep.messages import Messages
 
 VERBS = ("INSERT", "UPDATE", "DELETE", "SELECT", "LOCK")
 NOUNS = ("orders", "invoices", "stock", "users", "ledger", "outbox")
@@ -190,7 +198,7 @@ def test_names_and_labels_are_readable_and_the_test_is_never_killed() -> None:
     ]
     assert found.points[0].shapes == (Shape.REQUEST_LOST,)
     assert found.points[2].shapes == (Shape.REPLY_LOST, Shape.SERVER_KILLED)
-    assert found.notes == ("the test's own process is never killed",)
+    assert found.notes == ()
 
 
 def test_a_message_that_one_run_lacks_is_no_point_and_is_mentioned() -> None:
@@ -253,3 +261,131 @@ def test_many_commits_are_no_poll() -> None:
     run = [it for noun in NOUNS for it in (b"INSERT " + noun.encode(), b"OK", b"COMMIT", b"OK")]
     names = {it.name for it in find_points_of(run, run).points}
     assert names >= {f"clients/server/COMMIT/after={noun}" for noun in NOUNS}
+
+
+def say(request: str, reply: str = "OK", **fields: object) -> list[Message]:
+    """Return an exchange. at_ns is the pause before it."""
+    ends = {"client": "clients", "server": "db", "client_port": 1, "server_port": 2}
+    asked = Message(**ends | fields, is_reply=False, text=request)
+    changes = {"request": request, "text": reply, "size": len(reply), "at_ns": 0}
+    return [asked, structs.replace(asked, is_reply=True, **changes)]
+
+
+def join(*exchanges: list[Message]) -> Recording:
+    messages = [message for exchange in exchanges for message in exchange]
+    times_ns = accumulate(it.at_ns for it in messages)
+    timed = (structs.replace(it, at_ns=next(times_ns)) for it in messages)
+    return Recording(tuple(timed))
+
+
+def list_requests(found: Points) -> list[str]:
+    return [it.name.split("/", 2)[2] for it in found.points if not it.message.is_reply]
+
+
+@pytest.mark.parametrize("client", ["clients", "worker"])
+@pytest.mark.parametrize("pause_ns", [0, PAUSE_NS // 2])
+def test_the_last_of_a_loop_is_a_point_and_the_rest_is_counted(client: str, pause_ns: int) -> None:
+    run = join(*(say(f"PUSH {at}", f":{at}", client=client, at_ns=pause_ns) for at in range(7)))
+    found = find_points([run] * 3)
+    assert [it.name.split("/", 2)[2] for it in found.points] == [*["PUSH"] * 2, *["PUSH/nth=7"] * 2]
+    assert found.notes == (f"5 like requests within a loop: {client} -> db  PUSH",)
+
+
+@pytest.mark.parametrize("pause_ns", [0, PAUSE_NS // 2, 2 * PAUSE_NS])
+def test_each_place_in_the_test_has_its_first_and_last_like_request(pause_ns: int) -> None:
+    run = join(*(say("ADD 10", call_path=path, at_ns=pause_ns) for path in (1, 1, 1, 2, 3, 3, 3)))
+    names = ["ADD", *(f"ADD/nth={nth}" for nth in (3, 4, 5, 7))]
+    assert list_requests(find_points([run] * 3)) == names
+
+
+@pytest.mark.parametrize(
+    ("client", "replies"),
+    [
+        ("clients", ["0", "0", "0", "0", "1"]),
+        ("clients", ["none 1", "none 2", "none 3", "none 4", "finished 5"]),
+        ("worker", ["none"] * 5),
+    ],
+)
+def test_a_poll_counts_once_even_if_it_comes_equally_often(client: str, replies: list[str]) -> None:
+    run = join(*(say("GET job", it, client=client, at_ns=PAUSE_NS // 4) for it in replies))
+    found = find_points([run] * 3)
+    assert not any("nth" in it.name for it in found.points)
+    assert "4 like requests after the first of a likely poll" in found.notes[0]
+
+
+def test_the_last_job_that_a_polling_worker_gets_is_a_point() -> None:
+    def run(polls: int) -> Recording:
+        replies = [*["none"] * polls, *(f"payload {at}" for at in range(5))]
+        return join(*(say("TAKE", it, client="worker", at_ns=PAUSE_NS // 4) for it in replies))
+
+    names = [it.name for it in find_points([run(5), run(6), run(9)]).points]
+    assert [it for it in names if "nth" in it] == ["worker/db/TAKE/reply=payload/nth=5"]
+
+
+@pytest.mark.parametrize(
+    "writes",
+    [
+        [b"TELL old debit ", b"ADD credit "],
+        [b"TELL debit ", b"ADD credit "],  # the name of the whole reaches into the second
+        [b"ADD 10 ", b"ADD -10 ", b"ADD 0 "],
+        [b"\x17\x03\x03\x00\x20", b"\x17\x03\x03\x00\x21"],
+    ],
+)
+def test_each_write_of_a_request_has_one_point_that_strikes_there(writes: list[bytes]) -> None:
+    def send_all(wire: Wire) -> int:
+        """Return how many writes have got through."""
+        link = Link(wire, "clients", 1)
+        link.send(b"ADD alone", flags=ACK | PSH)
+        link.send(b"OK", is_reply=True)
+        for data in writes:
+            link.send(data, flags=ACK | PSH)
+        return sum(it.payload in writes for it in wire.passed)
+
+    wire = Wire()
+    wire.tap.record("all")
+    send_all(wire)
+    passed = []
+    for point in find_points([wire.read_recording()] * 3).points[2:]:
+        wire = Wire()
+        wire.arm(point.name, is_reply=False)
+        passed.append(send_all(wire))
+    assert passed == [*range(len(writes))]
+
+
+def test_naming_ten_times_as_many_kinds_takes_far_less_than_a_hundred_times_as_long() -> None:
+    def measure_s(count: int) -> float:
+        names = ("".join(it) for it in islice(product("ghijklmnopq", repeat=4), count))
+        run = join(say("HSET people surname"), *(say(f"HSET people surname {it}") for it in names))
+        began_s = time.process_time()
+        assert len(find_points([run] * 3).points) == 2 * (count + 1)
+        return time.process_time() - began_s
+
+    assert measure_s(1000) < 40 * measure_s(100)
+
+
+def test_handshakes_are_tried_last_and_gaps_are_passed_on() -> None:
+    def run(key: int) -> kind.Recording:
+        recording = join(
+            # A driver that connects within its first call.
+            say("HELLO", call_path=1),
+            say("SELECT base", call_path=1),
+            say("PUT lock", call_path=1),
+            say(f"ADD {key}", call_path=2),
+            say("PUT free", call_path=3),
+            # Two connections of a node that begin alike, with a new number each time.
+            *(
+                say(f"{verb} {key}", client="app", client_port=port)
+                for port, work in enumerate(("INSERT", "UPDATE"))
+                for verb in ("LOGON", work, "COMMIT")
+            ),
+            # One that was open before.
+            say("FETCH jobs", client="worker", after="PING"),
+            say("FINISH job", client="worker", after="FETCH jobs"),
+        )
+        return kind.Recording(structs.replace(recording, gaps={"db/reboot": "lost"}), Path())
+
+    survey = Messages().survey([run(1), run(2), run(3)])
+    words = [re.split(r"\W", it.point)[2] for it in survey.trials]
+    assert {*words[words.index("HELLO") :]} == {"HELLO", "SELECT", "LOGON"}
+    assert {*words[: words.index("HELLO")]}.isdisjoint({"SELECT", "LOGON"})
+    assert survey.gaps == {"db/reboot": "lost"}

@@ -3,10 +3,11 @@
 import struct
 
 import pytest
-from tapped_wire import Link, Wire
+from tapped_wire import MTU, Link, Wire
 
 from splitbrain.cluster.agent.network.conversation import PAUSE_NS
-from splitbrain.cluster.agent.network.tcp_segments import RST, SEQUENCE_SPACE
+from splitbrain.cluster.agent.network.message_tap import POLL_MARK
+from splitbrain.cluster.agent.network.tcp_segments import ACK, FIN, PSH, RST, SEQUENCE_SPACE
 from splitbrain.core.errors import UsageError
 from splitbrain.core.tcp_messages import Pattern
 
@@ -80,7 +81,60 @@ def test_nothing_gets_out_of_a_node_that_is_to_be_killed() -> None:
     wire.tap.strike("it")
     wire.tap.handle(late)  # the kernel sends again for a process that has died
     assert list_payloads(wire) == [b"COMMIT", b"hello"]
-    assert {port for port, _ in list_resets(wire)} == {1, 2, 7000}
+    assert {port for port, _ in list_resets(wire)} == {7000}
+    assert {it.destination.port for it in wire.passed if it.flags & FIN} == {1, 2}
+
+
+@pytest.mark.parametrize("has_unread_data", [False, True])
+def test_a_killed_server_closes_as_its_kernel_would(has_unread_data: bool) -> None:
+    wire = Wire()
+    link = Link(wire, "clients", 1, 100)
+    wire.arm("clients/server/PUT", is_reply=True, kills=True)
+    link.send(b"PUT a")
+    sent, got = link.sequences
+    link.send(b"done", is_reply=True)
+    link.send(b"", is_reply=True, flags=ACK | (RST if has_unread_data else FIN))
+    wire.passed.clear()
+    wire.tap.strike("it")
+    (ending,) = [it for it in wire.passed if it.destination.port == 1]
+    expected = (RST, got, 0) if has_unread_data else (FIN | ACK, got, sent)
+    assert (ending.flags, ending.sequence, ending.acknowledged) == expected
+
+    wire.passed.clear()
+    link.send(b"")
+    assert bool(wire.passed) == has_unread_data  # acknowledging a close provokes no reset
+    link.send(b"PUT b")
+    assert (wire.passed[-1].flags, wire.passed[-1].destination.port) == (RST, 1)
+
+
+def test_a_write_ends_with_a_pushed_segment_that_is_not_full() -> None:
+    wire = Wire()
+    link = Link(wire, "clients", 1)
+    wire.tap.record("all")
+    wire.arm("clients/server/PUB/write=3", is_reply=False)
+    full = b"PUB long".ljust(MTU - 40)
+    link.send(full, flags=ACK | PSH)
+    link.send(b"PUB middle ")
+    for data in (b"PUB end ", b"ACK one ", b"PUB two ", b"PUB three"):
+        link.send(data, flags=ACK | PSH)
+    assert list_payloads(wire)[-1] == b"PUB two "
+    assert [(it.write, it.text) for it in wire.read_recording().messages[1:]] == [
+        (1, "PUB long PUB middle PUB end"),
+        (2, "ACK one"),
+        (3, "PUB two"),
+        (4, "PUB three"),
+    ]
+
+
+def test_the_harness_own_polls_are_neither_recorded_nor_struck_nor_replies() -> None:
+    wire = Wire()
+    wire.tap.record("all")
+    wire.arm("clients/server/any", is_reply=True)
+    poll = Link(wire, "clients", 1, mark=POLL_MARK)
+    poll.send(b"STATUS")
+    poll.send(b"leader", is_reply=True)
+    assert list_payloads(wire) == [b"STATUS", b"leader"]
+    assert (wire.read_recording().messages, wire.tap.replied_ns) == ((), None)
 
 
 def test_only_new_data_that_gets_out_to_the_clients_is_their_last_reply() -> None:
@@ -108,7 +162,9 @@ def test_a_reset_has_valid_checksums() -> None:
         assert sum(word for (word,) in struct.iter_unpack("!H", covered)) % 0xFFFF == 0
 
 
-@pytest.mark.parametrize("name", ["a/b/any", "a-1/b/GET.k/after=no-SET/reply=x.no-y/nth=12"])
+@pytest.mark.parametrize(
+    "name", ["a/b/any", "a/b/PUB/write=1", "a-1/b/GET.k/after=no-SET/reply=x.no-y/nth=12"]
+)
 def test_a_name_is_read_as_it_was_written(name: str) -> None:
     assert str(Pattern.parse(name)) == name
 

@@ -2,6 +2,7 @@
 
 import threading
 import time
+from contextlib import nullcontext
 from dataclasses import fields, replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -15,9 +16,10 @@ from splitbrain.catalog.builtins import NEMESES
 from splitbrain.checkers.every_run.logs import Logs
 from splitbrain.checkers.protocols.members.outages import Outages
 from splitbrain.core.effects import BUILT_IN_FAULTS, Effect, declared_effects
-from splitbrain.core.errors import ContractError
+from splitbrain.core.errors import ContractError, HarnessError
 from splitbrain.core.evidence import Evidence, Log
 from splitbrain.core.facets import Facets, Testbed
+from splitbrain.core.fault import ResolvedFault
 from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.tcp_messages import Hit, Message
 from splitbrain.engine.controller.faults.fault_scheduler import ActiveSchedule
@@ -103,6 +105,26 @@ def excused(evidence: Evidence) -> set[tuple[str, str]]:
     return {
         (log.node, log.text) for log in logs if Logs().check(replace(evidence, logs=(log,))).valid
     }
+
+
+@pytest.mark.parametrize(
+    ("daemons", "command_count", "has_killed"),
+    [
+        ({}, 0, False),
+        ({"n2": {"server": []}}, 0, False),
+        ({"n2": {"server": [7], "unproved": "another process serves its port"}}, 0, False),
+        ({"n2": {"server": [7]}}, 0, True),
+        ({}, 1, True),
+    ],
+)
+def test_a_kill_at_a_message_must_end_a_process(daemons, command_count, has_killed):
+    testbed = willing_testbed()
+    testbed.daemons.kill.return_value = daemons
+    testbed.taps.kill_commands.return_value = command_count
+    wanted = fault("f", "message", 0.0, None, ["n2"], shape="server-killed")
+    with nullcontext() if has_killed else pytest.raises(HarnessError, match="process"):
+        catalog.nemesis("message").inject(testbed, ResolvedFault(fault=wanted, nodes=("n2",)))
+    assert testbed.taps.strike.called == has_killed
 
 
 def own(**members):

@@ -64,3 +64,17 @@ def test_a_loop_comes_back_to_its_lines_and_notes_each_once_a_round():
     assert history.find(first_ns, first_ns).number + 1 == history.find(second_ns, second_ns).number
     lines = [line for _, line in history.list_lines()]
     assert lines[1:3] == lines[3:5] != lines[2:4]
+
+
+def test_one_line_has_another_path_for_each_line_that_calls_it():
+    def send():
+        return time.monotonic_ns()
+
+    history = LineHistory()
+    first_ns, second_ns = (send() for _ in range(2))
+    third_ns = send()
+    history.stop()
+
+    assert history.find(first_ns, first_ns) == history.find(third_ns, third_ns)
+    assert history.find_path(first_ns) == history.find_path(second_ns)
+    assert history.find_path(first_ns) != history.find_path(third_ns)

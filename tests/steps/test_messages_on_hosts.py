@@ -42,8 +42,11 @@ while True:
             with socket.create_connection((sys.argv[1], {PORT})) as server:
                 for line in (b"BEGIN work\\n", b"PAY invoice\\n"):
                     server.sendall(line)
-                    server.recv(100)
+                    if not server.recv(100):
+                        raise EOFError
             log.write("paid\\n")
+        except EOFError:
+            log.write("closed\\n")
         except ConnectionResetError:
             log.write("reset\\n")
 """
@@ -58,6 +61,16 @@ class Shop(System):
         program = SERVER if node == "n1" else WORKER
         argv = ("/usr/bin/python3", "-ISc", program, topology.addresses["n1"])
         return [DaemonSpec(name="shop", argv=argv, ready_port=PORT)]
+
+    def primaries(self, topology):
+        return ("n1",) if ask(topology.addresses["n1"], b"WHO leads") else ()
+
+
+class Job(Shop):
+    """Only the server has a daemon."""
+
+    def daemons(self, node, topology):
+        return super().daemons(node, topology) if node == "n1" else []
 
 
 @pytest.fixture
@@ -76,7 +89,8 @@ def ask(address: str, line: bytes) -> bytes | None:
 
 
 def take_log(cluster, node: str) -> list[str]:
-    return cluster.run(node, "cat /var/tmp/log; : > /var/tmp/log").stdout.splitlines()
+    lines = cluster.run(node, "cat /var/tmp/log; : > /var/tmp/log").stdout.splitlines()
+    return [line for line in lines if line != "WHO leads"]
 
 
 @pytest.mark.embedded
@@ -86,7 +100,7 @@ def test_each_shape_strikes_between_nodes(start_shop):
         "reply-lost": (None, ["BEGIN work", "PAY invoice"], ["reset"]),
         "killed-before": ("n2", ["BEGIN work"], ["started"]),
         "killed-after": ("n2", ["BEGIN work", "PAY invoice"], ["started"]),
-        "server-killed": ("n1", ["BEGIN work", "PAY invoice", "started"], ["reset"]),
+        "server-killed": ("n1", ["BEGIN work", "PAY invoice", "started"], ["closed"]),
     }
     with start_shop() as cluster:
         assert take_log(cluster, "n1") == take_log(cluster, "n2") == ["started"]
@@ -97,6 +111,19 @@ def test_each_shape_strikes_between_nodes(start_shop):
             hit = fault.disarm()
             assert (hit.killed, take_log(cluster, "n1"), take_log(cluster, "n2")) == outcome
             assert (hit.message.client, hit.message.server) == ("n2", "n1")
+
+
+@pytest.mark.embedded
+def test_a_kill_ends_the_commands_of_its_node_and_no_exit_handler_runs(start_shop):
+    with start_shop(system=Job) as cluster:
+        pay = f"exec 3<>/dev/tcp/{cluster.peer_address('n1')}/{PORT}; echo PAY it >&3; read -r <&3"
+        command = ["bash", "-c", f"trap 'echo handler' EXIT; echo began; ({pay}); echo alive"]
+        other = cluster.run("n2", "sleep 600", wait=False, check=False)
+        with cluster.message("worker/server/PAY", shape="killed-after", wait=False):
+            done = cluster.run("n2", command, check=False)
+        assert (done.returncode, done.stdout) == (137, "began\n")
+        assert other.wait().returncode == 137
+        assert cluster.run("n2", command).stdout == "began\nalive\nhandler\n"
 
 
 @pytest.mark.slow("other cases in CI take nearly all its branches")
@@ -126,7 +153,7 @@ def test_a_recording_sees_an_open_connection_and_leaves_the_routes_as_they_were(
         assert ask(cluster.address("n1"), b"SAY ten") == before
         with cluster.reboot("n2"):
             pass
-        assert sorted(note.partition(":")[0] for note in recorder.stop().notes) == [
+        assert sorted(note.partition(":")[0] for note in recorder.stop().gaps.values()) == [
             "the messages that n1 has got are lost",
             "the messages that n2 got before its reboot are lost",
         ]
@@ -148,6 +175,7 @@ def test_recorded_names_find_the_messages_of_any_driver(start_shop):
         for _ in range(2):
             recorder = cluster.record_messages()
             assert act() == untapped  # the server sees the same peer, and all bytes
+            cluster.wait_for_leader()
             recorder.spare_clients()
             ask(address, b"SPARED read")
             recordings.append(recorder.stop())
@@ -162,6 +190,7 @@ def test_recorded_names_find_the_messages_of_any_driver(start_shop):
         fault = cluster.message("clients/server/PAY", wait=False)
         assert ask(address, b"EARLIER read")
         assert ask(address, b"PAY once") is None
+        cluster.wait_for_leader()
         assert not fault.peek().has_reply_since
         assert ask(address, b"LATER read")
         assert fault.peek().has_reply_since

@@ -13,6 +13,7 @@ from splitbrain.core.tcp_messages import Message, Pattern, Recording
 
 ADDRESSES = {"server": "192.0.2.1", "worker": "192.0.2.2", "clients": "192.0.2.3"}
 PORT = 7000
+MTU = 1500
 
 
 class Wire:
@@ -30,6 +31,7 @@ class Wire:
             lambda: self.now_ns,
             lambda port: port == PORT,
             self._count_stop,
+            MTU,
         )
 
     def arm(self, name: str, *, is_reply: bool, layer: str = "it", **changes: object) -> None:
@@ -54,12 +56,20 @@ class Wire:
 
 
 class Link:
-    """One connection. is_old: whether it was opened before the tap began."""
+    """One connection. is_old: whether it was opened before the tap began. mark: its IP TOS."""
 
     def __init__(
-        self, wire: Wire, client: str, port: int, sequence: int = 0, *, is_old: bool = False
+        self,
+        wire: Wire,
+        client: str,
+        port: int,
+        sequence: int = 0,
+        *,
+        is_old: bool = False,
+        mark: int = 0,
     ) -> None:
         self._wire = wire
+        self._mark = mark
         self.ends = Endpoint(ADDRESSES[client], port), Endpoint(ADDRESSES["server"], PORT)
         self.sequences = [sequence, sequence // 2]
         if not is_old:
@@ -72,7 +82,12 @@ class Link:
         numbers = self.sequences[is_reply], self.sequences[not is_reply]
         tcp = struct.pack("!HHIIBB6x", source.port, destination.port, *numbers, 5 << 4, flags)
         addresses = socket.inet_aton(source.address) + socket.inet_aton(destination.address)
-        packet = struct.pack("!B8xB2x", 0x45, socket.IPPROTO_TCP) + addresses + tcp + payload
+        packet = (
+            struct.pack("!BB7xB2x", 0x45, self._mark, socket.IPPROTO_TCP)
+            + addresses
+            + tcp
+            + payload
+        )
         self.sequences[is_reply] = (numbers[0] + len(payload) + bool(flags & SYN)) % SEQUENCE_SPACE
         self._wire.now_ns += 1000
         self._wire.tap.handle(packet)

@@ -58,6 +58,10 @@ class Daemon(NamedTuple):
     """Ids of the processes that serve its port, for a daemon that the harness did not start."""
 
 
+COMMANDS = Daemon("the commands of the test", mark="command")
+"""Those that a fault at a message can kill, with all that they have started."""
+
+
 class ProcessId(NamedTuple):
     """A unique process: its id, and its start time in clock ticks since the machine booted."""
 

@@ -32,8 +32,8 @@ class LineHistory:
     """Follows this thread, and those that begin later, until `stop`. It yields to a profiler."""
 
     def __init__(self, *, follows_threads: bool = True) -> None:
-        self._entries: list[tuple[int, tuple[str, int] | None]] = [(0, None)]
-        """From which time on the test was at which file and line; None if that is unknown."""
+        self._entries: list[tuple[int, tuple[str, int] | None, int]] = [(0, None, 0)]
+        """From which time on the test was at which file and line, if known, and by which path."""
         self._is_stopped = False
         if sys.getprofile() is None:
             if follows_threads:
@@ -48,20 +48,24 @@ class LineHistory:
 
     def find(self, earliest_ns: int, latest_ns: int) -> SourceLine | None:
         """Return the line that the test was at during all of this time, if there is one."""
-        first, last = (
-            bisect.bisect(self._entries, it, key=lambda entry: entry[0]) - 1
-            for it in (earliest_ns, latest_ns)
-        )
+        first, last = self._locate(earliest_ns), self._locate(latest_ns)
         if first != last or (place := self._entries[first][1]) is None:
             return None
         file, number = place
         return SourceLine(Path(file).name, number, linecache.getline(file, number).strip())
 
+    def find_path(self, at_ns: int) -> int:
+        """Return a number for the lines of all own calls that were open at a time; 0 if unknown."""
+        return self._entries[self._locate(at_ns)][2]
+
+    def _locate(self, at_ns: int) -> int:
+        return bisect.bisect(self._entries, at_ns, key=lambda entry: entry[0]) - 1
+
     def list_lines(self) -> list[tuple[int, str]]:
         """Return from which time on the test was at which line, such as "test_pay.py:9"."""
         return [
             (at_ns, "" if place is None else f"{Path(place[0]).name}:{place[1]}")
-            for at_ns, place in self._entries
+            for at_ns, place, _ in self._entries
         ]
 
     def _note(self, frame: FrameType, event: str, _argument: object) -> None:
@@ -74,10 +78,19 @@ class LineHistory:
             return
         place = (caller.f_code.co_filename, caller.f_lineno)
         if len(self._entries) >= _MOST_ENTRIES:
-            self._entries.append((time.monotonic_ns(), None))
+            self._entries.append((time.monotonic_ns(), None, 0))
             self.stop()
         elif place != self._entries[-1][1]:
-            self._entries.append((time.monotonic_ns(), place))
+            self._entries.append((time.monotonic_ns(), place, _hash_path(caller)))
+
+
+def _hash_path(frame: FrameType | None) -> int:
+    path = 0
+    while frame is not None:
+        if _is_own(file := frame.f_code.co_filename):
+            path = hash((path, file, frame.f_lineno))
+        frame = frame.f_back
+    return path
 
 
 @cache

@@ -66,7 +66,7 @@ class MessageRecorder:
 
     def _add_line(self, message: Message) -> Message:
         line = self._lines.find(message.at_ns - message.error_ns, message.at_ns + message.error_ns)
-        return structs.replace(message, line=line)
+        return structs.replace(message, line=line, call_path=self._lines.find_path(message.at_ns))
 
 
 class MessageCalls(FaultCalls):

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Sequence
+from itertools import cycle
 from typing import Any
 
 from msgspec import structs
@@ -37,6 +38,9 @@ class _Watcher(Probe):
 
 
 class _Recorder(_Watcher):
+    def __init__(self, *, needs_own_import: bool) -> None:
+        self.needs_own_import = needs_own_import
+
     def begin(self, cluster: Any) -> None:  # noqa: ANN401
         self._recorder = cluster.record_messages()
 
@@ -108,19 +112,26 @@ class Messages:
     recording_count = 3
     lets_tests_give_up = True
 
+    def __init__(self) -> None:
+        self._recorder_numbers = cycle(range(self.recording_count))
+
     def make_recorder(self) -> Probe:
-        return _Recorder()
+        # Forks share the words that were made up at import, which must not get into names.
+        return _Recorder(needs_own_import=next(self._recorder_numbers) == 0)
 
     def survey(self, recordings: Sequence[Recording]) -> Survey:
-        found = find_points([it.value or tcp_messages.Recording() for it in recordings])
+        values = [it.value or tcp_messages.Recording() for it in recordings]
+        found = find_points(values)
         points = [self._convert(point) for point in found.points]
         trials = [
             Trial(fault=str(shape), point=point.name)
+            for is_handshake in (False, True)  # those seldom find a defect
             for shape in _ORDER
             for point, original in zip(points, found.points, strict=True)
-            if shape in original.shapes
+            if shape in original.shapes and original.is_handshake == is_handshake
         ]
-        return Survey(points, trials, found.notes)
+        gaps = {name: text for value in values for name, text in value.gaps.items()}
+        return Survey(points, trials, found.notes, gaps)
 
     def describe_point(self, fault: str, name: str) -> Point:
         pattern = Pattern.parse(name)

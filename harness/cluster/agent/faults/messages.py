@@ -55,6 +55,7 @@ COMMANDS = {
     "tap-reason": reason,
     "tap-add": add,
     "tap": act,
+    "kill-commands": lambda _: {"killed": processes.kill_all(processes.COMMANDS, _LIMIT_S)},
     "tap-now": lambda _: {"now_ns": time.monotonic_ns()},
 }
 
@@ -105,13 +106,14 @@ def _remove_ended(remaining_layers: dict[str, Any]) -> None:
             with contextlib.suppress(RefusedError):  # it has died, and so holds nothing
                 _ask("remove", layer)
             if wanted and wanted["kills"]:
-                _resume_daemons()
+                _resume_processes()
     if not remaining_layers:
         _stop_tap()
 
 
-def _resume_daemons() -> None:
-    """Resume the daemons that a trap has stopped, if they were not killed after all."""
+def _resume_processes() -> None:
+    """Resume what a trap has stopped, if it was not killed after all."""
+    processes.continue_all(processes.COMMANDS)
     for name in daemon_records.known():
         if not daemon_records.pause_mark(name).exists():
             processes.continue_all(daemon_records.identity(name))

@@ -6,6 +6,9 @@ The method: it ends when the other side speaks, or after a pause. That is only r
 message is never recognised as a whole. A pattern asks for some words, and is tried again on each
 new piece of a message. So it matters little how the bytes were split or joined on their way.
 
+A request may be several, none of which waits for a reply. So its *writes* are kept too: the pieces
+up to each one that the sender has marked as the last for now.
+
 `core/tcp_messages.py` has the terms. The controller uses the same functions to name the points.
 """
 
@@ -19,6 +22,8 @@ PAUSE_NS = 200_000_000
 """After this pause a side begins another message. Delayed acknowledgements cause shorter ones."""
 READ_BYTES = 4096
 """Only the beginning of a message is read."""
+MOST_WRITES = 64
+"""Further writes of a request count as the rest of the last one."""
 ABSENT = "no-"
 DIGEST = "sha_"
 """Begins the word to which a digest is shortened, such as that of a script."""
@@ -49,7 +54,7 @@ def has_words(wanted: Iterable[str], words: Collection[str]) -> bool:
 
 @dataclass(eq=False)
 class Turn:
-    """A message, which grows as its pieces come. The fields are those of `Message`."""
+    """A message, which grows as its pieces come. Up to `write`, it is like a `Message`."""
 
     is_reply: bool
     at_ns: int
@@ -58,6 +63,10 @@ class Turn:
     is_encrypted: bool
     text: str = ""
     size: int = 0
+    write: int = 0
+    writes: list[Turn] = field(default_factory=list)
+    """Those of a request."""
+    beginning: bytes = b""
     counted_by: set[str] = field(default_factory=set)
     """The faults whose pattern it has matched so far."""
 
@@ -67,22 +76,35 @@ class Conversation:
 
     def __init__(self) -> None:
         self.turn: Turn | None = None
-        self._beginning = b""
+        self._has_write_ended = True
         self._last_piece_ns = 0
         self._texts_by_handle: dict[bytes, bytes] = {}
 
-    def add(self, piece: bytes, now_ns: int, *, is_reply: bool) -> Turn:
+    def add(self, piece: bytes, now_ns: int, *, is_reply: bool, ends_write: bool) -> Turn:
         """Add the next bytes of one side, and return the message that they are part of."""
         turn = self.turn
         if turn is None or turn.is_reply != is_reply or now_ns - self._last_piece_ns > PAUSE_NS:
             turn = self.turn = self._begin_turn(piece, now_ns, is_reply=is_reply)
-            self._beginning = b""
-        self._last_piece_ns = now_ns
-        turn.size += len(piece)
-        if len(self._beginning) < READ_BYTES and not turn.is_encrypted:
-            self._beginning += piece[: READ_BYTES - len(self._beginning)]
-            turn.text = self._read(self._beginning, is_reply=is_reply)
+            self._has_write_ended = True
+        self._extend(turn, piece)
+        if not is_reply:
+            if self._has_write_ended and len(turn.writes) < MOST_WRITES:
+                number = len(turn.writes) + 1
+                turn.writes.append(
+                    Turn(is_reply, now_ns, "", turn.after, turn.is_encrypted, write=number)
+                )
+            if len(turn.writes) > 1:
+                self._extend(turn.writes[-1], piece)
+            else:  # reading is slow
+                turn.writes[0].text, turn.writes[0].size = turn.text, turn.size
+        self._last_piece_ns, self._has_write_ended = now_ns, ends_write
         return turn
+
+    def _extend(self, turn: Turn, piece: bytes) -> None:
+        turn.size += len(piece)
+        if len(turn.beginning) < READ_BYTES and not turn.is_encrypted:
+            turn.beginning += piece[: READ_BYTES - len(turn.beginning)]
+            turn.text = self._read(turn.beginning, is_reply=turn.is_reply)
 
     def _begin_turn(self, piece: bytes, now_ns: int, *, is_reply: bool) -> Turn:
         last = self.turn or Turn(True, now_ns, "", "", False)

@@ -8,8 +8,10 @@ sequence numbers, so it knows which bytes are new, and how to reset both ends.
 
 A *trap* waits for the message that its pattern names. When it has *caught* that, the tap holds the
 connection's packets back. To *strike* is to drop them, and to reset the connection. If a trap is to
-kill this node's daemons, the tap stops them at once and holds all packets, and the controller kills
-them before it lets the trap strike. The controller also chooses among the traps of several nodes.
+kill this node's processes, the tap stops them at once and holds all packets, and the controller
+kills them before it lets the trap strike. Their peers then get what Linux would send: the end of
+the stream, or a reset if data was left unread. The controller also chooses among the traps of
+several nodes.
 """
 
 from __future__ import annotations
@@ -22,11 +24,15 @@ from typing import Any
 from . import tcp_segments
 from .conversation import Conversation, Turn, has_words, list_words
 from .listener import Endpoint
-from .tcp_segments import ACK, RST, SYN, Segment, measure_distance
+from .tcp_segments import ACK, FIN, PSH, RST, SYN, Segment, measure_distance
 
 MOST_RECORDED = 5000
 """The most messages that one node records."""
+POLL_MARK = 0x0C
+"""The IP header's type of service on the harness's own connections, which the tap does not read.
+RFC 2474 leaves this value to local use."""
 _MOST_CONNECTIONS = 20_000
+_UNRECORDED = ("writes", "beginning", "counted_by")
 
 
 @dataclass(eq=False)
@@ -40,7 +46,10 @@ class Connection:
     """For each end, the sequence number up to which its segments were passed on."""
     read: dict[Endpoint, int] = field(default_factory=dict)
     """Likewise, up to which they were read. A held segment is read only once."""
+    is_own_poll: bool = False
     is_broken: bool = False
+    is_closed: bool = False
+    """Whether it is broken, and the other node or client has got an orderly close."""
 
 
 @dataclass(eq=False)
@@ -61,10 +70,13 @@ class Trap:
     def takes(self, layer: str, turn: Turn, pair: tuple[str, str]) -> bool:
         """Count a message if it matches, and return whether it is the one to catch."""
         wanted = self.wanted
+        is_new = turn.at_ns >= self.armed_ns
+        if wanted["counts_writes"] and turn.writes:
+            turn = turn.writes[-1]
         is_candidate = (
             self.is_armed
+            and is_new
             and turn.is_reply == wanted["is_reply"]
-            and turn.at_ns >= self.armed_ns
             and layer not in turn.counted_by
             and pair[0] in wanted["clients"]
             and pair[1] in wanted["servers"]
@@ -90,7 +102,8 @@ class Tap:
     send: Callable[[bytes], None]
     now_ns: Callable[[], int]
     is_listening: Callable[[int], bool]
-    stop_daemons: Callable[[], None]
+    stop_processes: Callable[[], None]
+    mtu: int
     traps: dict[str, Trap] = field(default_factory=dict)
     replied_ns: int | None = None
     """When this node last sent new data to a client that is no node."""
@@ -107,7 +120,9 @@ class Tap:
 
         connection = self._find_connection(segment)
         if connection.is_broken:  # this end has missed its reset, or has not read it yet
-            if not segment.flags & RST:
+            is_from_peer = segment.source.address != self.address
+            is_bare = not (segment.payload or segment.flags & FIN)
+            if not (segment.flags & RST or (connection.is_closed and is_from_peer and is_bare)):
                 ends = segment.destination, segment.source
                 self.send(tcp_segments.build_reset(*ends, segment.acknowledged))
         elif self._is_held(connection):
@@ -119,19 +134,23 @@ class Tap:
         self.traps.setdefault(layer, Trap(wanted, self.now_ns()))
 
     def strike(self, layer: str) -> None:
-        """Break the connection that a trap holds. What killed daemons have sent since is lost."""
+        """Break the connection that a trap holds. What killed processes have sent since is lost."""
         trap = self.traps[layer]
         if trap.holds is None:
             return
-        broken = {trap.holds}
-        if trap.wanted["kills"]:
-            sent = [it for it in self._held if it.payload and it.source.address == self.address]
-            broken.update(map(self._find_connection, sent))
-        for connection in broken:
+        kills = trap.wanted["kills"]
+        sent = [it for it in self._held if kills and it.source.address == self.address]
+        reset = {self._find_connection(it) for it in sent if it.flags & RST}
+        for connection in {trap.holds, *(self._find_connection(it) for it in sent if it.payload)}:
             connection.is_broken = True
-            ends = connection.client, connection.server
-            for source, destination in (ends, ends[::-1]):
-                self.send(tcp_segments.build_reset(source, destination, connection.passed[source]))
+            connection.is_closed = kills and connection not in reset
+            ends, passed = (connection.client, connection.server), connection.passed
+            own, peer = ends if connection.client.address == self.address else ends[::-1]
+            self.send(tcp_segments.build_reset(peer, own, passed[peer]))
+            if connection.is_closed:
+                self.send(tcp_segments.build_close(own, peer, passed[own], passed[peer]))
+            else:
+                self.send(tcp_segments.build_reset(own, peer, passed[own]))
         trap.holds = None
         self._release()
 
@@ -140,7 +159,12 @@ class Tap:
         self._recordings.setdefault(layer, [])
 
     def list_recorded(self, layer: str) -> list[dict[str, Any]]:
-        return [self._describe(*message) for message in self._recordings.get(layer, ())]
+        """Return the messages. A request of several writes is followed by each of them."""
+        return [
+            self._describe(connection, message)
+            for connection, turn in self._recordings.get(layer, ())
+            for message in (turn, *(turn.writes if len(turn.writes) > 1 else ()))
+        ]
 
     def remove(self, layer: str) -> None:
         """End a recording or a trap. What that holds is passed on."""
@@ -156,6 +180,7 @@ class Tap:
             own = ends[segment.source.address != self.address]
             is_from_client = is_opening or self.is_listening(own.port) == (own == ends[1])
             connection = Connection(*(ends if is_from_client else ends[::-1]))
+            connection.is_own_poll = is_opening and segment.packet[1] == POLL_MARK
             self._connections.pop(key, None)
             self._connections[key] = connection
             if len(self._connections) > _MOST_CONNECTIONS:
@@ -176,12 +201,10 @@ class Tap:
         """Read what is new in a segment, and pass it on unless a trap catches it."""
         read = connection.read.get(segment.source, connection.passed[segment.source])
         piece = segment.payload[max(0, measure_distance(segment.sequence, read)) :]
-        is_of_system = connection.server.address in self.names
+        is_of_system = connection.server.address in self.names and not connection.is_own_poll
         if piece and is_of_system and not segment.flags & RST:
             connection.read[segment.source] = segment.end
-            layer = self._read_piece(
-                connection, piece, is_reply=segment.source == connection.server
-            )
+            layer = self._read_piece(connection, piece, segment)
             if layer is not None:
                 self._hold(layer, connection, segment)
                 return
@@ -196,10 +219,16 @@ class Tap:
         if segment.flags & RST:
             self._connections.pop(frozenset((connection.client, connection.server)), None)
 
-    def _read_piece(self, connection: Connection, piece: bytes, *, is_reply: bool) -> str | None:
+    def _read_piece(self, connection: Connection, piece: bytes, segment: Segment) -> str | None:
         """Add bytes to their message, and return the layer whose trap catches that, if any."""
         earlier = connection.conversation.turn
-        turn = connection.conversation.add(piece, self.now_ns(), is_reply=is_reply)
+        turn = connection.conversation.add(
+            piece,
+            self.now_ns(),
+            is_reply=segment.source == connection.server,
+            # Linux also sets that flag on some full segments within a long write.
+            ends_write=bool(segment.flags & PSH) and len(segment.packet) < self.mtu,
+        )
         if turn is not earlier and connection.server.address == self.address:
             for messages in self._recordings.values():
                 if len(messages) < MOST_RECORDED:
@@ -223,7 +252,7 @@ class Tap:
         trap.holds = connection
         self._held.append(segment)
         if trap.wanted["kills"]:
-            self.stop_daemons()
+            self.stop_processes()
         elif trap.wanted["strikes_itself"]:
             self.strike(layer)
 
@@ -241,5 +270,5 @@ class Tap:
         """Return the fields of a `Message`."""
         client, server = self._name_pair(connection)
         ports = {"client_port": connection.client.port, "server_port": connection.server.port}
-        fields = {name: value for name, value in vars(turn).items() if name != "counted_by"}
+        fields = {name: value for name, value in vars(turn).items() if name not in _UNRECORDED}
         return {"client": client, "server": server, **ports, **fields}

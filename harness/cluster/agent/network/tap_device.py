@@ -55,6 +55,7 @@ class Device:
         """Create the device, which is then up. Raises: RefusedError, OSError."""
         self._slot_bytes = 1 << (mtu + _SLOT_HEADER_ROOM).bit_length()
         self._next_slot = 0
+        self.mtu = mtu
         near_end = f"name {NAME} address {_MAC.hex(':')} mtu {mtu}"
         with _enter_new_namespace() as node_namespace:
             _add_pair(f"mtu {mtu} type veth peer {near_end} netns {node_namespace}")

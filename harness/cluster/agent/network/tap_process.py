@@ -33,7 +33,7 @@ def serve(device: Device, control: socket.socket, address: str, names: Mapping[s
             elif packet[0] >> 4 == 4:
                 outlet.sendto(packet, (destination, 0))
 
-    tap = Tap(address, names, send, time.monotonic_ns, _is_listening, _stop_daemons)
+    tap = Tap(address, names, send, time.monotonic_ns, _is_listening, _stop_processes, device.mtu)
     while True:
         readable, _, _ = select.select([device.fileno(), control.fileno()], [], [])
         # Packets come first, so that a request applies to all that was sent before it.
@@ -74,7 +74,8 @@ def _is_listening(port: int) -> bool:
     return bool(listener.listening(port))
 
 
-def _stop_daemons() -> None:
+def _stop_processes() -> None:
     with contextlib.suppress(TimeoutError):  # they are killed anyway
+        processes.stop_all(processes.COMMANDS, _LIMIT_S)
         for name in daemon_records.known():
             processes.stop_all(daemon_records.identity(name), _LIMIT_S)

@@ -1,4 +1,4 @@
-"""Reads TCP segments from IPv4 packets, and builds resets. No I/O."""
+"""Reads TCP segments from IPv4 packets, and builds those that end a connection. No I/O."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ from .listener import Endpoint
 FIN = 0x01
 SYN = 0x02
 RST = 0x04
+PSH = 0x08
 ACK = 0x10
 SEQUENCE_SPACE = 1 << 32
 _TCP_HEADER = struct.Struct("!HHIIBBHHH")
 _IP_HEADER = struct.Struct("!BBHHHBBH4s4s")
 _FRAGMENT_BITS = 0x3FFF
+_WINDOW = 1024
 
 
 class Segment(NamedTuple):
@@ -61,8 +63,20 @@ def measure_distance(start: int, end: int) -> int:
 
 def build_reset(source: Endpoint, destination: Endpoint, sequence: int) -> bytes:
     """Return a packet that resets the destination, if that expects exactly this sequence number."""
+    return _build(source, destination, sequence, 0, RST)
+
+
+def build_close(source: Endpoint, destination: Endpoint, sequence: int, acknowledged: int) -> bytes:
+    """Return a packet that ends the source's stream in good order."""
+    return _build(source, destination, sequence, acknowledged, FIN | ACK)
+
+
+def _build(
+    source: Endpoint, destination: Endpoint, sequence: int, acknowledged: int, flags: int
+) -> bytes:
     addresses = socket.inet_aton(source.address), socket.inet_aton(destination.address)
-    tcp = _TCP_HEADER.pack(source.port, destination.port, sequence, 0, 5 << 4, RST, 0, 0, 0)
+    ports = source.port, destination.port
+    tcp = _TCP_HEADER.pack(*ports, sequence, acknowledged, 5 << 4, flags, _WINDOW, 0, 0)
     pseudo_header = b"".join(addresses) + struct.pack("!HH", socket.IPPROTO_TCP, len(tcp))
     length = _IP_HEADER.size + len(tcp)
     ip = _IP_HEADER.pack(0x45, 0, length, 0, 0, 64, socket.IPPROTO_TCP, 0, *addresses)
