@@ -12,7 +12,7 @@ import calendar
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import NamedTuple
@@ -148,18 +148,16 @@ def _count_until(messages: int, place: int) -> int:
     return (messages & ((2 << place) - 1)).bit_count()
 
 
-def _find_steady_words(texts_by_run: Sequence[Collection[str]]) -> frozenset[str]:
-    words_by_run = ({word for text in it for word in list_words(text)} for it in texts_by_run)
-    shared = set.intersection(*words_by_run) - _DATE_WORDS
-    return frozenset(it for it in shared if not _ID.search(it) or _NO_ID.fullmatch(it))
+def _collect_words(recording: Recording) -> set[str]:
+    texts = {text for it in recording.messages for text in (it.text, it.request, it.after)}
+    return {word for text in texts for word in list_words(text)}
 
 
 def _read_runs(recordings: Sequence[Recording]) -> Iterator[list[Seen]]:
-    texts_by_run = [
-        {text for it in recording.messages for text in (it.text, it.request, it.after)}
-        for recording in recordings
-    ]
-    steady, fixed_texts = _find_steady_words(texts_by_run), set.intersection(*texts_by_run)
+    shared = set.intersection(*map(_collect_words, recordings))
+    steady = frozenset(
+        it for it in shared - _DATE_WORDS if not _ID.search(it) or _NO_ID.fullmatch(it)
+    )
 
     @cache
     def read_text(text: str) -> tuple[frozenset[str], list[str]]:
@@ -174,7 +172,8 @@ def _read_runs(recordings: Sequence[Recording]) -> Iterator[list[Seen]]:
             by_part = dict(zip(PARTS, map(read_text, (*texts, message.after)), strict=True))
             steady_words = {part: public for part, (_, public) in by_part.items()}
             # A request such as COMMIT says too little, and is told apart by the one before it.
-            if len(steady_words["request"]) > 1:
+            # Which request comes before a write depends on how fast the server is.
+            if len(steady_words["request"]) > 1 or message.write:
                 steady_words["after"] = []
             ends = (recording.parties.get(it, it) for it in (message.client, message.server))
             view = View(next(ends), next(ends), message.is_reply, bool(message.write))
@@ -182,7 +181,7 @@ def _read_runs(recordings: Sequence[Recording]) -> Iterator[list[Seen]]:
                 Kind(view, message.is_encrypted, (*map(frozenset, steady_words.values()),))
             )
             contents.append(({part: words for part, (words, _) in by_part.items()}, steady_words))
-        exchanges = list_exchanges(recording.messages, kinds, fixed_texts, first_place)
+        exchanges = list_exchanges(recording.messages, kinds, shared, first_place)
         yield [
             Seen(message, first_place + at, kinds[at], exchanges[at], *contents[at])
             for at, message in enumerate(recording.messages)

@@ -39,7 +39,7 @@ def find_points(recordings: Sequence[Recording]) -> Points:
     points: dict[tuple[str, bool], Point] = {}
     named: set[Seen] = set()
     missed: list[str] = []
-    left_out: list[str] = []
+    left_out: dict[object, str] = {}  # by the kind of request, since its replies add nothing
     # A kind that some runs lack may be there in other pieces, so its pattern is tried too.
     for kind, members in sorted(
         index.by_kind.items(), key=lambda item: (item[0].view.counts_writes, not all(item[1]))
@@ -49,8 +49,10 @@ def find_points(recordings: Sequence[Recording]) -> Points:
         usual = find_usual_words(kind.view)
         example = next(chain(*members))
         positions, repeats, omission = _choose_occurrences(members)
-        if omission and not kind.view.is_reply:
-            left_out.append(f"{omission}: {_make_label(example, words, usual, 1)}")
+        if omission:
+            note = f"{omission}: {_make_label(example, words, usual, 1)}"
+            left_out.setdefault(kind if example.message.write else example.exchange.kind, note)
+        is_distinct = all(members) or kind.view.counts_writes  # TCP may have joined a write once
         for position in positions:
             nth = min(
                 index.count_until(run[position], number, matches)
@@ -58,9 +60,9 @@ def find_points(recordings: Sequence[Recording]) -> Points:
                 if run
             )
             found = [it for run in range(len(members)) if (it := index.find_nth(run, matches, nth))]
-            if len(found) < len(members) or (kind.view.counts_writes and not all(members)):
+            if len(found) < len(members):
                 missed.append(_make_label(example, words, usual, nth))
-            elif not named.issuperset(found) and (all(members) or named.isdisjoint(found)):
+            elif not named.issuperset(found) and (is_distinct or named.isdisjoint(found)):
                 struck = [_find_struck_write(index, it, words) for it in found]
                 named.update(found, struck)
                 label = _make_label(found[0], words, usual, nth)
@@ -70,7 +72,7 @@ def find_points(recordings: Sequence[Recording]) -> Points:
                 points.setdefault((point.name, kind.view.is_reply), point)
 
     ordered = tuple(sorted(points.values(), key=lambda point: point.index))
-    return Points(ordered, _list_notes(index, missed, left_out))
+    return Points(ordered, _list_notes(index, missed, [*left_out.values()]))
 
 
 def _choose_words(index: Index, members: Sequence[Sequence[Seen]]) -> Words:
@@ -99,7 +101,7 @@ def _choose_words(index: Index, members: Sequence[Sequence[Seen]]) -> Words:
     exclude_others(present, len(present))
     if others and all(members):
         absent = []
-        for part in PARTS:
+        for part in ("request",) if example.message.write else PARTS:
             useful = {word for it in index.list_members(others) for word in it.words[part]}
             useful -= {word for it in own for word in it.words[part]}
             absent += [(part, f"{ABSENT}{word}") for word in index.sort_words(useful, part, rivals)]
@@ -114,7 +116,7 @@ def _choose_occurrences(members: Sequence[Sequence[Seen]]) -> tuple[Sequence[int
     # Encrypted messages are all of one kind, and have nothing but their numbers.
     if kind.is_encrypted and not kind.view.counts_writes:
         return range(min(counts)), 1, ""
-    if len(counts) > 1:
+    if len(counts) > 1 or count == 1:
         return [0], count, ""
     if seems_poll([[(it.message, it.exchange) for it in run] for run in members]):
         return (

@@ -10,11 +10,11 @@ loop. A handshake is what a new connection says before its work. That guess only
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from splitbrain.cluster.agent.network.conversation import PAUSE_NS
+from splitbrain.cluster.agent.network.conversation import PAUSE_NS, list_words
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.tcp_messages import Message
 
@@ -38,15 +38,17 @@ class Exchange:
     """The numbers of the request's writes, if it has several."""
     is_waiting: bool = False
     """Whether it only repeats an earlier one, after a rest."""
+    gets_news: bool = False
+    """Whether the answers to such requests differ."""
     is_handshake: bool = False
 
 
 def list_exchanges(
-    messages: Sequence[Message], kinds: Sequence[Hashable], fixed_texts: Collection[str], first: int
+    messages: Sequence[Message], kinds: Sequence[Hashable], shared_words: set[str], first: int
 ) -> list[Exchange]:
     """Return the exchange of each message of a recording.
 
-    fixed_texts: those that all recordings have.
+    shared_words: those that all recordings have.
     first: the number of its first message.
     """
     by_connection: dict[tuple[str, int, str, int], list[Exchange]] = defaultdict(list)
@@ -64,7 +66,7 @@ def list_exchanges(
         elif message.is_reply and exchange.reply is None:
             exchange.reply, exchange.reply_kind = message, kind
     _mark_waiting(dict.fromkeys(exchanges))
-    _mark_handshakes(by_connection.values(), fixed_texts)
+    _mark_handshakes(by_connection.values(), shared_words)
     return exchanges
 
 
@@ -72,22 +74,25 @@ def _mark_waiting(exchanges: Iterable[Exchange]) -> None:
     alike: dict[Hashable, list[tuple[Exchange, Message, Message]]] = defaultdict(list)
     for it in exchanges:
         if (request := it.request) and it.reply:
-            key = request.client, request.server, it.kind, request.call_path
-            alike[key].append((it, request, it.reply))
+            for likeness in (it.kind, request.text):  # the first of a poll may have its own kind
+                key = request.client, request.server, request.call_path, likeness
+                alike[key].append((it, request, it.reply))
     for series in alike.values():
+        gets_news = len({reply.text for *_, reply in series}) > 1
         # If the test goes on although no answer has changed, it was not waiting for one.
-        may_wait = series[0][1].client != CLIENTS or len({it.text for *_, it in series}) > 1
+        may_wait = gets_news or series[0][1].client != CLIENTS
         # Ids may differ each time. Then the shortest of several kinds of answer means "no news".
-        has_news = len({it.reply_kind for it, *_ in series}) > 1
+        has_kinds = len({it.reply_kind for it, *_ in series}) > 1
         no_news = min(series, key=lambda it: it[2].size)[0].reply_kind
         for (before, asked, answered), (exchange, request, reply) in pairwise(series):
             is_same = may_wait and (asked.text, answered.text) == (request.text, reply.text)
-            is_empty = has_news and before.reply_kind == exchange.reply_kind == no_news
+            is_empty = has_kinds and before.reply_kind == exchange.reply_kind == no_news
             has_rested = request.at_ns - answered.at_ns > _REST_NS
-            exchange.is_waiting = has_rested and (is_same or is_empty)
+            exchange.is_waiting |= has_rested and (is_same or is_empty)
+            exchange.gets_news |= gets_news
 
 
-def _mark_handshakes(connections: Iterable[list[Exchange]], fixed_texts: Collection[str]) -> None:
+def _mark_handshakes(connections: Iterable[list[Exchange]], shared_words: set[str]) -> None:
     """Mark first requests that connections with different work share, or that hold no data."""
     openings = []
     for connection in connections:
@@ -102,7 +107,8 @@ def _mark_handshakes(connections: Iterable[list[Exchange]], fixed_texts: Collect
     for asked, kinds in openings:
         for length, ((exchange, request), (_, following)) in enumerate(pairwise(asked), 1):
             # A driver that connects when it is needed sends its handshake within that call.
-            is_prelude = request.text in fixed_texts and request.call_path == following.call_path
+            has_no_ids = shared_words.issuperset(list_words(request.text))
+            is_prelude = has_no_ids and request.call_path == following.call_path
             is_shared = len(sequels[kinds[:length]]) > 1
             if not (is_prelude or is_shared) or exchange.kind in kinds[length:]:
                 break
@@ -111,9 +117,9 @@ def _mark_handshakes(connections: Iterable[list[Exchange]], fixed_texts: Collect
 
 def seems_poll(runs: Sequence[Sequence[tuple[Message, Exchange]]]) -> bool:
     """Return whether like messages are a poll, although each recording has equally many."""
-    is_waiting = all(any(exchange.is_waiting for _, exchange in run) for run in runs)
-    has_timer = any(_is_timer([message for message, _ in run]) for run in runs)
-    return has_timer or (is_waiting and len(runs[0]) > _MOST_REPEATS)
+    is_long = len(runs[0]) > _MOST_REPEATS
+    waits = (any(it.is_waiting and (it.gets_news or is_long) for _, it in run) for run in runs)
+    return all(waits) or any(_is_timer([message for message, _ in run]) for run in runs)
 
 
 def _is_timer(run: Sequence[Message]) -> bool:

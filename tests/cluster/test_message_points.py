@@ -302,6 +302,7 @@ def test_each_place_in_the_test_has_its_first_and_last_like_request(pause_ns: in
     ("client", "replies"),
     [
         ("clients", ["0", "0", "0", "0", "1"]),
+        ("clients", ["0", "0", "1"]),
         ("clients", ["none 1", "none 2", "none 3", "none 4", "finished 5"]),
         ("worker", ["none"] * 5),
     ],
@@ -310,7 +311,13 @@ def test_a_poll_counts_once_even_if_it_comes_equally_often(client: str, replies:
     run = join(*(say("GET job", it, client=client, at_ns=PAUSE_NS // 4) for it in replies))
     found = find_points([run] * 3)
     assert not any("nth" in it.name for it in found.points)
-    assert "4 like requests after the first of a likely poll" in found.notes[0]
+    assert f"{len(replies) - 1} like requests after the first of a likely poll" in found.notes[0]
+
+
+def test_the_first_request_of_a_poll_counts_although_it_follows_another() -> None:
+    polls = [("SET 1", "0"), ("GET 1", "0"), ("GET 1", "1")]
+    run = join(*(say("GET 1", it, after=after, at_ns=PAUSE_NS // 4) for after, it in polls))
+    assert list_requests(find_points([run] * 3)) == ["GET/after=SET", "GET/after=GET"]
 
 
 def test_the_last_job_that_a_polling_worker_gets_is_a_point() -> None:
@@ -318,8 +325,10 @@ def test_the_last_job_that_a_polling_worker_gets_is_a_point() -> None:
         replies = [*["none"] * polls, *(f"payload {at}" for at in range(5))]
         return join(*(say("TAKE", it, client="worker", at_ns=PAUSE_NS // 4) for it in replies))
 
-    names = [it.name for it in find_points([run(5), run(6), run(9)]).points]
-    assert [it for it in names if "nth" in it] == ["worker/db/TAKE/reply=payload/nth=5"]
+    found = find_points([run(5), run(6), run(9)])
+    later = [it.name for it in found.points if "nth" in it.name]
+    assert later == ["worker/db/TAKE/reply=payload/nth=5"]
+    assert found.notes == ("3 like requests within a loop: worker <- db  TAKE: payload",)
 
 
 @pytest.mark.parametrize(
@@ -350,6 +359,20 @@ def test_each_write_of_a_request_has_one_point_that_strikes_there(writes: list[b
         wire.arm(point.name, is_reply=False)
         passed.append(send_all(wire))
     assert passed == [*range(len(writes))]
+
+
+def test_a_write_that_one_recording_has_joined_to_another_is_a_point_all_the_same() -> None:
+    def run(*writes: bytes) -> Recording:
+        wire = Wire()
+        wire.tap.record("all")
+        link = Link(wire, "clients", 1)
+        for data in writes:
+            link.send(data, flags=ACK | PSH)
+        return wire.read_recording()
+
+    apart = run(b"TELL old debit ", b"ADD credit")
+    found = find_points([apart, run(b"TELL old debit ADD credit"), apart])
+    assert "ADD.credit/write=1" in list_requests(found)
 
 
 def test_naming_ten_times_as_many_kinds_takes_far_less_than_a_hundred_times_as_long() -> None:
