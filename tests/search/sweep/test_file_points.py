@@ -173,7 +173,7 @@ def test_few_images_of_a_hanging_window_are_tried_and_all_beyond_it():
 
 
 def test_a_trial_that_was_put_off_waits_for_another_to_end():
-    queue = TrialQueue(2)
+    queue = TrialQueue(range(2))
     queue.waiting.clear()
     queue.put_off(1)
     queue.resume(is_idle=False)
@@ -184,7 +184,7 @@ def test_a_trial_that_was_put_off_waits_for_another_to_end():
 
 
 def test_trials_that_were_put_off_come_last_in_their_order_and_once_for_each_ending():
-    queue = TrialQueue(3)
+    queue = TrialQueue(range(3))
     queue.put_off(queue.waiting.pop())
     queue.put_off(queue.waiting.pop())
     queue.resume(is_idle=True)
@@ -200,7 +200,7 @@ def test_trials_that_were_put_off_come_last_in_their_order_and_once_for_each_end
 
 
 def test_a_trial_is_over_only_when_all_its_repeats_have_ended():
-    queue, failed = TrialQueue(2), Try(outcome=Outcome.FAILED)
+    queue, failed = TrialQueue(range(2)), Try(outcome=Outcome.FAILED)
     assert not queue.end_try(queue.waiting.popleft(), [failed])
     assert [*queue.waiting] == [0, 0, 1]
     assert not queue.end_try(queue.waiting.popleft(), [failed] * 2)
