@@ -1,8 +1,9 @@
 """Lets one system call on a data file fail, with EIO or ENOSPC.
 
 This finds errors that are ignored, or after which a daemon goes on in a wrong state. The call has
-no effect; a failed sync leaves its data unsynced, unlike with the fault `fsync`. The daemon may
-exit over the error, and healing then starts it again, as after any disk fault.
+no effect, except as on a real disk: with ENOSPC, a write that crosses a page does a first part, and
+the next one fails. With `drops_data`, a failed sync loses its data, as with the fault `fsync`. The
+daemon may exit over the error, and healing then starts it again, as after any disk fault.
 """
 
 from typing import Any

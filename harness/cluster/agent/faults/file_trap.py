@@ -25,6 +25,7 @@ from .. import daemon_records, keeper, paths
 from ..files import outside_links, ownership
 from ..files.data_names import pattern_of
 from ..ptrace import tracing
+from ..ptrace.failing_calls import FailingCalls
 from ..ptrace.file_calls import MACHINES, NAMING_SORTS, FileCalls, Points
 from ..ptrace.tracer import CALL, RETURN, Stop, Tracer
 from . import disk
@@ -77,6 +78,7 @@ def trap(request: dict[str, Any]) -> dict[str, Any]:
         hold_ms   how long the other threads go on while the call is held
         point     the parts of a point's name, which then chooses the call; or null
         error     the name of the errno with which the call fails, instead of being held; or null
+        drops_data  with "error": whether a failed sync loses the unsynced data of its file
 
     The answer has "call" and "file" once the daemon is frozen at a call, or that has failed. Until
     then it has "waits", with the reason, and "is_armed" if nothing but the call is missing.
@@ -181,6 +183,10 @@ class Trap(tracing.Job):
         else:
             self._files = FileCalls(folders, self._may_touch)
 
+        self._failing: FailingCalls | None = None
+        if request["error"]:
+            error, drops_data = getattr(errno, request["error"]), request["drops_data"]
+            self._failing = FailingCalls(tracer, self._files, error, drops_data=drops_data)
         self._points = Points()
         self._counted_by_thread: dict[int, tuple[str, str, str]] = {}
         """The call under way in each thread, which must not count towards a point if it fails."""
@@ -199,11 +205,14 @@ class Trap(tracing.Job):
         """Hold a thread that has stopped, if it is at the chosen call or the trap is frozen."""
         if stop.daemon not in self.daemons:
             return
+        is_chosen = False
         if self._chosen_call is None and stop.kind == CALL:
             self._consider_call(stop, now_s)
+            is_chosen = self._chosen_call is not None
         elif (counted := self._counted_by_thread.pop(stop.thread, None)) and stop.result < 0:
             self._points.count(*counted, step=-1)
-        if self._settings["error"]:
+        if self._failing is not None:
+            (self._failing.fail if is_chosen else self._failing.follow)(stop)
             return
 
         # A thread stops twice for each call: on entering it (`CALL`), and on leaving (`RETURN`).
@@ -216,13 +225,17 @@ class Trap(tracing.Job):
 
     def advance(self, now_s: float) -> float:
         """Tell the tracer whether to stop at calls, and return when to be called again."""
-        if self._settings["error"]:
-            self.stops_at_calls = self._chosen_call is None
+        if self._failing is not None:
+            self.stops_at_calls = self._chosen_call is None or self._failing.has_consequences
             return math.inf
         is_frozen = now_s >= self._freeze_at_s
         # Threads must stop at system calls in the phases Waiting (nothing is held yet) and Frozen.
         self.stops_at_calls = is_frozen or not self.held
         return math.inf if is_frozen else self._freeze_at_s
+
+    def end(self) -> None:
+        if self._failing is not None:
+            self._failing.end()
 
     def report(self, now_s: float) -> dict[str, Any]:
         if self._chosen_call is not None and (
@@ -241,7 +254,6 @@ class Trap(tracing.Job):
                 self._chosen_call = {"call": name, "file": file}
                 self._chosen_thread = stop.thread
                 if error := self._settings["error"]:
-                    self._tracer.fail_call(stop.thread, getattr(errno, error))
                     self._chosen_call |= {"daemon": stop.daemon, "error": error}
                 return
 

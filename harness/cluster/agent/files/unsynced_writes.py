@@ -1,4 +1,4 @@
-"""Lets a failed `fsync` of `fault_fs` drop the writes that it should have made durable.
+"""Lets a failed `fsync` drop the writes that it should have made durable.
 
 When Linux cannot write pages back, it marks them clean, and reports the error once to each open
 descriptor of the file. The next `fsync` succeeds, although the disk still has the old content.
@@ -65,6 +65,10 @@ class UnsyncedWrites:
         if file is not None:
             os.close(file.handle)
             self._saved_bytes -= sum(len(write.replaced) + _RECORD_BYTES for write in file.writes)
+
+    def mark_all_written_back(self) -> None:
+        for inode in [*self._by_inode]:
+            self.mark_written_back(inode)
 
     def drop(self, handle: int, open_handles: Iterable[int]) -> bool:
         """Undo a file's unsynced writes, and return whether it had any.

@@ -62,6 +62,9 @@ _INSTRUCTION_POINTER = 128
 _CALL_NUMBER = 120
 _CALL_RESULT = 80
 """The offsets of ORIG_RAX and RAX."""
+_CALL_BUFFER = 104
+_CALL_LENGTH = 96
+"""The offsets of RSI and RDX, which are the second and the third argument."""
 _SYSCALL_INFO = struct.Struct("=B23xq6Q")
 """Fields of `struct ptrace_syscall_info`: the kind of stop, the call's number and arguments. After
 the call, its result is in the place of the number."""
@@ -184,6 +187,13 @@ class Tracer:
         """Skip the call before which a thread has stopped, and let it return an errno; x86-64."""
         self._ptrace(_POKE_USER, thread, _CALL_NUMBER, -1)
         self._ptrace(_POKE_USER, thread, _CALL_RESULT, -error)
+
+    def set_buffer(self, thread: int, address: int, length: int, number: int | None = None) -> None:
+        """Change the data of the write at which a thread has stopped, or also its call; x86-64."""
+        self._ptrace(_POKE_USER, thread, _CALL_BUFFER, address)
+        self._ptrace(_POKE_USER, thread, _CALL_LENGTH, length)
+        if number is not None:
+            self._ptrace(_POKE_USER, thread, _CALL_NUMBER, number)
 
     def next_stop(self, until_s: float) -> Stop | None:
         """Wait for a thread to stop. Return None once the time has come, or after a SIGIO.
