@@ -320,6 +320,11 @@ def test_the_first_request_of_a_poll_counts_although_it_follows_another() -> Non
     assert list_requests(find_points([run] * 3)) == ["GET/after=SET", "GET/after=GET"]
 
 
+def test_a_quick_loop_is_no_poll_although_its_answer_changes_only_at_the_end() -> None:
+    run = join(*(say("TAKE ticket", it) for it in ("1", "1", "1", "1", "0")))
+    assert list_requests(find_points([run] * 3)) == ["TAKE.ticket", "TAKE.ticket/nth=5"]
+
+
 def test_the_last_job_that_a_polling_worker_gets_is_a_point() -> None:
     def run(polls: int) -> Recording:
         replies = [*["none"] * polls, *(f"payload {at}" for at in range(5))]
@@ -358,6 +363,7 @@ def test_each_write_of_a_request_has_one_point_that_strikes_there(writes: list[b
         wire = Wire()
         wire.arm(point.name, is_reply=False)
         passed.append(send_all(wire))
+        assert "after=" not in point.name or "write=" not in point.name
     assert passed == [*range(len(writes))]
 
 
@@ -401,6 +407,9 @@ def test_handshakes_are_tried_last_and_gaps_are_passed_on() -> None:
                 for port, work in enumerate(("INSERT", "UPDATE"))
                 for verb in ("LOGON", work, "COMMIT")
             ),
+            # Work that begins at once: with an id, and in a loop.
+            *(say(it, client="app", client_port=5) for it in (f"STORE {key}", "QUIT")),
+            *(say("NEXT step", client="app", client_port=6) for _ in range(2)),
             # One that was open before.
             say("FETCH jobs", client="worker", after="PING"),
             say("FINISH job", client="worker", after="FETCH jobs"),
