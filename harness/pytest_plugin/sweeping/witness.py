@@ -23,7 +23,11 @@ from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.pytest_plugin.steps.block import Block
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.pytest_plugin.sweeping.kept_block import KeptBlock
-from splitbrain.search.sweep.giving_up import is_connection_error, is_connection_error_of_program
+from splitbrain.search.sweep.giving_up import (
+    is_connection_error,
+    is_connection_error_of_program,
+    is_error_of_killed_command,
+)
 from splitbrain.search.sweep.judge import (
     Ending,
     Failure,
@@ -207,6 +211,7 @@ class Witness:
         if hit is None or self._is_second_round:
             return False
         is_own = is_connection_error(error, has_reply_since=hit.has_reply_since)
+        is_own |= hit.is_at_node and is_error_of_killed_command(error)
         return (is_own and hit.breaks_test_connection) or is_connection_error_of_program(error)
 
     def note_error(

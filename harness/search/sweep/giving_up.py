@@ -108,6 +108,12 @@ def is_connection_error_of_program(error: BaseException) -> bool:
     return _LOST_CONNECTION.search(output) is not None
 
 
+def is_error_of_killed_command(error: BaseException) -> bool:
+    """Return whether a command on a node has failed since it got SIGKILL."""
+    status = re.search(r"(?:exit status|exited with) (\d+)", str(error))
+    return isinstance(error, StepError) and status is not None and status[1] == "137"
+
+
 def is_text_of_connection_error(text: str) -> bool:
     """Return whether the last words of a program, such as "CLASS: MESSAGE", are about that."""
     name = text.partition(":")[0].rpartition(".")[2]

@@ -37,6 +37,8 @@ class Probe:
 
     arguments: Mapping[str, object] = {}
     """They replace those of the test's call of `start`."""
+    needs_own_import = False
+    """Whether the test must be imported anew for it, and not only be forked."""
 
     def prepare(self, script: Script) -> Script:
         """Return the script with which the test's cluster is started in place of this one."""

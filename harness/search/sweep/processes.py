@@ -91,7 +91,8 @@ class Processes:
     def run(self, job: Job, folder: Path, is_stopped: Callable[[], bool]) -> Testimony:
         """Perform a job in an empty folder, and wait until its process is gone."""
         (folder / JOB).write_bytes(pickle.dumps(job))
-        server = self._forking or _Server(self._session)
+        shared = None if job.probe.needs_own_import else self._forking
+        server = shared or _Server(self._session)
 
         def has_session_ended() -> bool:
             """Without a keeper, the line may stay open in a fork that the test has left."""

@@ -8,6 +8,7 @@ import pytest
 
 from splitbrain.engine.store.sweep_file import Outcome
 from splitbrain.parallel import forking
+from splitbrain.search.sweep.kind import Probe
 from splitbrain.search.sweep.processes import Isolation, Processes, Session
 from splitbrain.util.polling import tries
 
@@ -56,7 +57,7 @@ def test_each_ending_is_noticed_without_waiting_and_leaves_no_process(
     with closing(Processes(session, isolation)) as processes:
         for ending, outcome in outcomes.items():
             (folder := tmp_path / ending).mkdir()
-            job = SimpleNamespace(patience_s=3600, ending=ending)
+            job = SimpleNamespace(probe=Probe(), patience_s=3600, ending=ending)
             assert processes.run(job, folder, (folder / "waits").exists).result.outcome is outcome
             left = int((folder / "left").read_text())
             assert any(has_ended(left) for _ in tries(120))

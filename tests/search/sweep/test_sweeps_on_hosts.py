@@ -8,7 +8,7 @@ import psutil
 import pytest
 from swept_project import Project
 
-from splitbrain.engine.store.sweep_file import Outcome
+from splitbrain.engine.store.sweep_file import Outcome, list_sweeps
 from splitbrain.util.polling import tries
 
 pytestmark = pytest.mark.embedded
@@ -59,6 +59,8 @@ def test_without_a_cluster(splitbrain):
 
 def test_a_test_that_gives_up_must_leave_a_usable_system(project):
     project.write("""
+LOCKS = "locks:" + "".join(random.choices("ghijklmnopqrstuvwxyz", k=12))  # no name may have it
+
 @pytest.fixture(scope="module")
 def cluster(splitbrain_module):
     with start_store(splitbrain_module) as cluster:
@@ -67,12 +69,14 @@ def cluster(splitbrain_module):
 @pytest.mark.splitbrain_sweep("request-lost@clients/n1/PUSH", "request-lost@clients/n1/POP")
 @pytest.mark.parametrize("anything", [uuid.uuid4().hex])
 def test_it(cluster, anything):
-    assert count(cluster, "locks") == 0, "still locked"
-    call(cluster, "PUSH locks")
-    call(cluster, "POP locks")
+    assert count(cluster, LOCKS) == 0, "still locked"
+    call(cluster, f"PUSH {LOCKS}")
+    call(cluster, f"POP {LOCKS}")
 """)
     output = project.run_pytest(exit_code=1)
     assert "repeat python -m pytest test_it.py::test_it --splitbrain-sweep=" in output
+    (sweep,) = list_sweeps(project.folder / "store")
+    assert "clients/n1/PUSH.locks" in [point.name for point in sweep.points]
     assert project.read_outcomes("]") == {
         "request-lost@clients/n1/PUSH": Outcome.GAVE_UP,
         "request-lost@clients/n1/POP": Outcome.FAILED,

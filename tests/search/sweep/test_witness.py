@@ -5,6 +5,7 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from splitbrain.core.errors import StepError
 from splitbrain.engine.store.sweep_file import Outcome
 from splitbrain.pytest_plugin.steps.attempt import Attempt
 from splitbrain.pytest_plugin.sweeping.served import _read_statement
@@ -14,6 +15,7 @@ from splitbrain.search.sweep.witness import Job
 
 AT_TEST = Hit(breaks_test_connection=True, at_ns=1)
 AT_NODE = Hit(breaks_test_connection=False, at_ns=1, is_at_node=True)
+KILL = replace(AT_TEST, is_at_node=True)
 ANSWERED = replace(AT_TEST, has_reply_since=True)
 RESET = ConnectionResetError(104, "reset")
 WRONG = AssertionError("assert 2 == 1")
@@ -78,6 +80,10 @@ def throw(error):
         (AT_NODE, {}, Outcome.SURVIVED, 2),
         (AT_NODE, {"again": TimeoutError()}, Outcome.FAILED, 2),
         (AT_NODE, {"after": RESET}, Outcome.FAILED, 1),
+        (KILL, {"after": StepError("migrate: exit status 137")}, Outcome.GAVE_UP, 2),
+        (KILL, {"after": StepError("migrate: exit status 1")}, Outcome.FAILED, 1),
+        (AT_NODE, {"after": StepError("migrate: exit status 137")}, Outcome.FAILED, 1),
+        (AT_TEST, {"after": StepError("migrate: exit status 137")}, Outcome.FAILED, 1),
     ],
 )
 def test_a_test_without_an_attempt(hit, test, outcome, rounds):
