@@ -55,6 +55,8 @@ class FileRecording(msgspec.Struct, frozen=True, kw_only=True):
     records: tuple[FileRecord, ...] = ()
     problem: str | None = None
     """Why there are no records."""
+    is_lost: bool = False
+    """Whether there ought to be some."""
     layouts: tuple[Layout, ...] = ()
     write: Invoke | None = None
     """A write that has succeeded, and that the workload can repeat with a new value."""
@@ -138,6 +140,8 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     first_exit: str | None = None
     """The last words of a daemon that had to be started a second time."""
     is_screened: bool = False
+    has_read: bool = False
+    """Whether one of the workload's final reads has succeeded."""
 
 
 def pack(chunks: Iterable[tuple[int, bytes]]) -> bytes:

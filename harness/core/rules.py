@@ -570,6 +570,11 @@ class Rule(Enum):
         Action.DOUBT,
         "An earlier finding was retried, and the runs did not show whether it is still there.",
     )
+    UNDECIDED_IMAGE = Row(
+        Stage.HUNT,
+        Action.DOUBT,
+        "A crash image has failed, and a real kill or a second run there has not repeated that.",
+    )
 
     @classmethod
     def of(cls, stage: Stage) -> Sequence[Rule]:

@@ -13,7 +13,7 @@ from one_daemon import output
 from splitbrain.cluster.embedded.cluster import Embedded
 from splitbrain.core.errors import RemoteError
 from splitbrain.core.facets import FailedFileCall, FileTrap
-from splitbrain.core.file_operations import FileOperation, FilePoint, FileRecord, Unseen
+from splitbrain.core.file_operations import OUTSIDE, FileOperation, FilePoint, FileRecord, Unseen
 from splitbrain.core.system import DaemonSpec
 from splitbrain.search.sweep.crash_images import Crash, CrashImages
 from splitbrain.util.polling import tries
@@ -286,12 +286,8 @@ os.mkdir("last")
     [
         ("AIO", SYNC_BY_AIO),
         ("io_uring", "ctypes.CDLL(None).syscall(425, 1, bytes(8) + b'\\2' + bytes(111))"),
-        (
-            "a path outside the data directories",
-            "os.fsync(os.open('/var/lib/outside', os.O_CREAT | os.O_RDWR))",
-        ),
     ],
-    ids=["AIO", "io_uring", "outside"],
+    ids=["AIO", "io_uring"],
 )
 def test_what_cannot_be_seen_ends_the_exact_part(cluster: Embedded, way: str, lines: str) -> None:
     opening = "file = os.open('db', os.O_CREAT | os.O_RDWR)"
@@ -299,6 +295,15 @@ def test_what_cannot_be_seen_ends_the_exact_part(cluster: Embedded, way: str, li
     assert [unseen.way for unseen in recorded.unseen] == [way]
     assert recorded.exact_count == 1
     assert list_points(recorded)[-1] == "own: mkdir later #1"
+
+
+@pytest.mark.embedded
+def test_the_record_goes_on_after_the_sync_of_a_file_elsewhere(cluster: Embedded) -> None:
+    sync = "os.fsync(os.open('/var/lib/outside', os.O_CREAT | os.O_RDWR))"
+    recorded = record(cluster, f"{sync}\nos.mkdir('between')\n{sync}")
+    first, last = recorded.unseen
+    assert (first.way, last.path, recorded.first_gap) == (OUTSIDE, "/var/lib/outside", None)
+    assert first.at_ns < recorded.operations[0].at_ns < last.at_ns
 
 
 @pytest.mark.embedded
@@ -454,6 +459,39 @@ def test_one_call_fails_and_changes_nothing(cluster: Embedded) -> None:
     cluster.data_files.heal("it")
     assert output(cluster, "grep rename /var/log/splitbrain/own.log") == "rename 28"
     assert output(cluster, f"cd {FOLDER}; echo last wal/*; cat last") == "last wal/0.log\nentry"
+
+
+FAILING = """
+file, other = (os.open("log", os.O_CREAT | os.O_RDWR | os.O_APPEND) for _ in "12")
+def attempt(call, *arguments):
+    try:
+        return call(*arguments)
+    except OSError as error:
+        return -error.errno
+results = [os.write(file, b"a" * 4090), os.fsync(file)]
+results += [attempt(os.writev, file, [b"", b"b" * 9, b"c"]), attempt(os.write, file, b"d")]
+results += [attempt(os.fsync, it) for it in (file, other, other)]
+print(*results, ascii(os.pread(file, 99, 4089)).replace("\\\\x00", "_"), flush=True)
+"""
+
+
+@pytest.mark.embedded
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="it takes x86-64")
+@pytest.mark.parametrize(
+    ("error", "point", "results"),
+    [
+        ("ENOSPC", "write log #2", "6 -28 None None None b'abbbbbb'"),
+        ("EIO", "sync log #2", "10 1 -5 -5 None b'a___________'"),
+    ],
+)
+def test_a_full_disk_takes_a_first_part_and_a_failed_sync_drops_its_data(
+    cluster: Embedded, error: str, point: str, results: str
+) -> None:
+    trap = FailedFileCall(error=error, point=f"own: {point}", drops_data=True)
+    cluster.data_files.trap("it", ["n1"], trap, 0)
+    start(cluster, PRELUDE + FAILING + READY)
+    cluster.data_files.heal("it")
+    assert output(cluster, "grep ^4090 /var/log/splitbrain/own.log") == f"4090 None {results}"
 
 
 def test_a_call_is_named_in_one_way() -> None:

@@ -32,6 +32,12 @@ if open("format").read() != "1":
     if bug == "second-attempt":
         os.remove("format")
     sys.exit("the format is unknown")
+if bug == "birth":  # no bug: only a copy of a file has another time of change
+    changed = str(os.stat("format").st_ctime_ns)
+    if not os.path.lexists("birth"):
+        os.symlink(changed, "birth")
+    if os.readlink("birth") != changed:
+        sys.exit("the files are a copy")
 
 log = os.open("log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
 sync(".")
@@ -96,7 +102,8 @@ class Notebook(sb.System):
     usual_nodes = 1
     recovery_bound_s = 5
 
-    def __init__(self, bug="none", survives_power_cut=True):
+    def __init__(self, bug="none", survives_power_cut=True, restarts=False):
+        self.restarts = restarts
         self.bug = bug
         self.survives_power_cut = survives_power_cut
 
@@ -104,6 +111,11 @@ class Notebook(sb.System):
         argv = ("/usr/bin/python3", "-ISc", SERVER, self.bug)
         return [
             sb.DaemonSpec(
-                name="notebook", argv=argv, data_dirs=(DATA,), ready_port=PORT, ready_timeout_s=8
+                name="notebook",
+                argv=argv,
+                data_dirs=(DATA,),
+                ready_port=PORT,
+                ready_timeout_s=8,
+                restarts=self.restarts,
             )
         ]

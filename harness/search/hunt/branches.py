@@ -57,6 +57,10 @@ class Branches:
         fault = Fault(id="rare", kind=BRANCH, start=start, duration_s=0, params={"seed": seed})
         return replace(plan, schedule=Schedule((fault,)))
 
+    def list_doubts(self) -> tuple[str, ...]:
+        """Return none, since each failure counts."""
+        return ()
+
     def admit_result(self, result: TrialResult) -> bool:
         """Return True: this chooser takes every run to say something about the system."""
         return True

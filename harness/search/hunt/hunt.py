@@ -108,6 +108,9 @@ class Chooser(Protocol):
     def learn(self, result: TrialResult, new: int) -> None:
         """Learn from a run that counts. new: how many behaviours it was the first to show."""
 
+    def list_doubts(self) -> Sequence[str]:
+        """Return a line for each failure that it has not admitted, and that is undecided."""
+
     def summarize_tested(self) -> Tested | None:
         """Return what has been tested so far; None if this chooser does not track that."""
 
@@ -277,6 +280,7 @@ class Hunt(Search):
 
         reported = {symptom.anomaly for finding in self.failures for symptom in finding.symptoms}
         yield from ((Rule.OPEN_OUTAGE, line) for line in self._open_outages.describe(reported))
+        yield from ((Rule.UNDECIDED_IMAGE, line) for line in self.chooser.list_doubts())
         if self.has_lost_workers:
             yield Rule.LOST_WORKERS, f"the hunt lost its workers: {self.error}"
         if not self.failures and (lack := describe_lack_of_verdicts(self.counts)):

@@ -39,6 +39,8 @@ from splitbrain.util.plurals import count_text
 
 LEAST_LEFT_S = 15.0
 """With less time left, a new recording would end too late for any image."""
+REAL_KILL_S = 45.0
+"""The time that a real kill needs, beside that for its trial."""
 MOST_RECORDINGS = 2
 """How many recordings are made or worked through at a time."""
 EARLY_REPLIES_FIRST = 4
@@ -71,6 +73,7 @@ class FileSweep:
 
         self._running: list[_SweepRun] = []
         self._sweep_s = 0.0
+        self._end_s = math.inf
         self._began_s_by_seed: dict[int, float] = {}
         """When each unfinished run of the planner began."""
         self._planner_s = 0.0
@@ -78,6 +81,7 @@ class FileSweep:
 
     def choose_plan(self, seed: int, left_s: float | None = None) -> Plan:
         """Return the next plan. One on an image has the seed of its recording instead."""
+        self._end_s = math.inf if left_s is None else self._clock() + left_s
         if not self._is_due(math.inf if left_s is None else left_s):
             self._began_s_by_seed[seed] = self._clock()
             return self._planner.choose_plan(seed, left_s)
@@ -135,27 +139,31 @@ class FileSweep:
         return True
 
     def _take_images(self, queue: ImageQueue, result: TrialResult, took_s: float) -> bool:
-        is_trial = bool(queue.suspects)
-        if is_trial:
-            queue.add_trial(result.status, is_repeated=result.undecided_outage is not None)
+        counts = False
+        if queue.suspects:
+            has_time = self._clock() + REAL_KILL_S + 2 * took_s < self._end_s
+            counts = queue.add_trial(result, has_time=has_time)
         else:
             queue.add_screening(result.recoveries, took_s)
         if not queue.is_finished:
             self._queues.append(queue)
-        return is_trial
+        return counts
 
     def _begin_queue(self, survey: FileSurvey, result: TrialResult) -> None:
         plan, experience = result.plan, self._knowledge.experience
-        if survey.not_swept:
-            self._untested["what the sweep leaves out"] = "; ".join(survey.not_swept)
-        if not survey.points:  # another recording would have none either
+        left_out = [*survey.gaps.values(), *survey.not_swept]
+        if lacking := next(filter(None, (it.lacks for it in survey.crashes)), None):
+            left_out.append(f"all file operations after the sync of {lacking}")
+        if left_out:
+            self._untested["what the sweep leaves out"] = "; ".join(left_out)
+        if not survey.points or survey.crashes[0].lacks:  # another recording would be the same
             self._effects = frozenset()
             return
         if periods := _guess_snapshot_periods(survey, result.played.writes):
             experience.snapshot_periods = periods
 
         set_up = _describe_set_up(plan)
-        crashes = [it for it in survey.crashes if _get_effect(it) in self._effects]
+        crashes = [it for it in survey.crashes if _get_effect(it) in self._effects and not it.lacks]
         judged = set(experience.swept.get(set_up, ()))
         if all(crash.name in judged for crash in crashes):  # begin the next round
             judged = set()
@@ -189,6 +197,9 @@ class FileSweep:
     def learn(self, result: TrialResult, new: int) -> None:
         if not result.plan.is_of_file_sweep:
             self._planner.learn(result, new)
+
+    def list_doubts(self) -> Sequence[str]:
+        return [*self._suspicions.doubts.values()]
 
     def summarize_tested(self) -> Tested:
         """Return the planner's account, with what the sweep has left out."""

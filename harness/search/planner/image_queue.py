@@ -4,6 +4,9 @@ A *screening* tries many images in one run, and can only suspect. A *trial* is a
 one image, and can be a finding. One defect spoils many images, and a trial may wait for a whole
 recovery bound. So only the first suspect with each *signature* gets one, and a few more if that
 passes, as it does when the screening has met a slow machine.
+
+If the trial of a kill fails, and there is time, it does not count yet. The recorded test first gets
+real kills at that point. If they pass, the hunt is unknown. Otherwise the trial is run again.
 """
 
 from collections import Counter, deque
@@ -13,8 +16,16 @@ from dataclasses import dataclass, field
 from splitbrain.core.crash_states import Recovery
 from splitbrain.core.run import Plan
 from splitbrain.core.verdict import Status
+from splitbrain.search.hunt.trial import TrialResult
+from splitbrain.search.sweep.crash_images import Crash
 from splitbrain.search.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
-from splitbrain.search.sweep.image_plans import PATIENCE_S, plan_screening, plan_trial
+from splitbrain.search.sweep.image_plans import (
+    PATIENCE_S,
+    REAL_KILL,
+    plan_real_kill,
+    plan_screening,
+    plan_trial,
+)
 
 FIRST_BATCH = 6
 """How many images the first screening has, before their cost is known."""
@@ -24,6 +35,8 @@ RECORDING_SHARE_S = 40.0
 """After screening for this long, the hunt turns to other nodes, options and workloads."""
 MOST_TRIALS = 3
 """How many suspects with one signature get a trial in one hunt."""
+REAL_KILLS = 2
+"""How many must pass to refute a trial."""
 
 
 @dataclass(slots=True)
@@ -32,6 +45,8 @@ class Suspicions:
 
     trials: Counter[str] = field(default_factory=Counter)
     confirmed: set[str] = field(default_factory=set)
+    doubts: dict[str, str] = field(default_factory=dict)
+    """By signature, a failed trial that does not count, and why."""
     patience_s: float = PATIENCE_S
     """That of screenings. It grows with each suspect that passes its trial."""
 
@@ -47,6 +62,9 @@ class ImageQueue:
     """Is called with each image that has passed, or whose failure is a finding."""
     suspects: deque[tuple[str, CrashAtPoint]] = field(default_factory=deque)
     """The images that wait for a trial, each with its signature."""
+    _held: TrialResult | None = None
+    """The failed trial of the first suspect, while it does not count."""
+    _kills_left: int = 0
     _batch: Sequence[CrashAtPoint] = ()
     _screened_count: int = 0
     _screened_s: float = 0.0
@@ -62,7 +80,9 @@ class ImageQueue:
 
     def plan_next_run(self) -> Plan:
         if self.suspects:
-            return plan_trial(self.survey, self.suspects[0][1])
+            return (plan_real_kill if self._kills_left else plan_trial)(
+                self.survey, self.suspects[0][1]
+            )
         size = FIRST_BATCH
         if self._screened_s:
             size = max(1, round(SCREENING_S * self._screened_count / self._screened_s))
@@ -84,12 +104,42 @@ class ImageQueue:
                 add((f"{cause}: {recovery.trouble.signature}", crash))
         self._drop_decided_suspects()
 
-    def add_trial(self, status: Status, *, is_repeated: bool) -> None:
-        """Take the verdict of a trial. is_repeated: whether the hunt repeats it to get one."""
+    def add_trial(self, result: TrialResult, *, has_time: bool) -> bool:
+        """Take the result of a trial or of a real kill, and return whether it counts."""
+        _, crash = self.suspects[0]
+        if self._held is not None and self._kills_left:
+            self._add_real_kill(result, self._held, has_time=has_time)
+            return False
+        is_first = self._held is None
+        if result.status is Status.INVALID and crash.crash is Crash.KILL and has_time and is_first:
+            self._held, self._kills_left = result, REAL_KILLS
+            self._doubt(result, "no time was left to repeat it")
+            return False
+        if self._held is not None and result.status is not Status.INVALID:
+            self._doubt(self._held, "it did not come again")
+        self._end_suspicion(result.status, is_repeated=result.undecided_outage is not None)
+        return True
+
+    def _add_real_kill(self, result: TrialResult, held: TrialResult, *, has_time: bool) -> None:
+        has_passed = result.status is Status.VALID and REAL_KILL in {it.id for it in result.reaches}
+        self._kills_left = self._kills_left - 1 if has_passed else 0
+        if has_passed and not (self._kills_left and has_time):
+            self._doubt(held, "a real kill there did not repeat it")
+            self._end_suspicion(Status.UNKNOWN, is_repeated=True)
+
+    def _doubt(self, trial: TrialResult, why: str) -> None:
+        failures = ", ".join(it.anomaly for it in trial.failures)
+        text = f"a crash image ends with {failures}, but {why}; see {trial.path}"
+        self.suspicions.doubts[self.suspects[0][0]] = text
+
+    def _end_suspicion(self, status: Status, *, is_repeated: bool) -> None:
+        """is_repeated: whether no other suspect with its signature needs a trial."""
         signature, crash = self.suspects.popleft()
+        self._held, self._kills_left = None, 0
         self.suspicions.trials[signature] += MOST_TRIALS if is_repeated else 1
         if status is Status.INVALID:
             self.suspicions.confirmed.add(signature)
+            self.suspicions.doubts.pop(signature, None)
         elif status is Status.VALID:
             self.suspicions.patience_s += PATIENCE_S
         if status is not Status.UNKNOWN:

@@ -151,6 +151,10 @@ class Planner:
             self._under_way[seed] = self._add_upgrade(self._plan_run(outline))
         return self._under_way[seed]
 
+    def list_doubts(self) -> Sequence[str]:
+        """Return none: each failure of the planner's runs counts."""
+        return ()
+
     def admit_result(self, result: TrialResult) -> bool:
         """Note that a run has ended, and return whether its result counts.
 

@@ -162,7 +162,7 @@ class CrashImages:
         """Return a file that lacks data in an image, which `auto_da_alloc` may have written out."""
         live, image = self._images[count][0], self.at(count, crash) or Image()
         digests = {file.path: file.inode.content.digest for file in live.list_files()}
-        for file in image.list_files() if crash != Crash.TORN_WRITE else ():
+        for file in image.list_files():
             if file.inode.is_replacement and file.inode.content.digest != digests.get(file.path):
                 return file.path
         return None

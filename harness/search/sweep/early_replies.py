@@ -18,22 +18,27 @@ from splitbrain.core.journal import Complete, Invoke, Record
 from splitbrain.core.meanings import Meanings
 
 
-class EarlyReplies:
-    """Those of one recorded run."""
+def list_writes(journal: Sequence[Record], meanings: Meanings) -> list[tuple[int, int]]:
+    """Return when each acknowledged write was sent, and when it was answered."""
+    writes = []
+    for reply in journal:
+        if isinstance(reply, Complete) and reply.outcome == "ok" and reply.applied:
+            invoke = journal[reply.invoke]
+            assert isinstance(invoke, Invoke)
+            if meanings[meanings.kind(invoke.f, invoke.argument)].writes:
+                writes.append((invoke.time_ns, reply.time_ns))
+    return writes
 
-    def __init__(
-        self, records: Sequence[FileRecord], journal: Sequence[Record], meanings: Meanings
-    ) -> None:
+
+class EarlyReplies:
+    """Those of one recorded run. writes_ns: as `list_writes` returns them."""
+
+    def __init__(self, records: Sequence[FileRecord], writes_ns: Sequence[tuple[int, int]]) -> None:
         disks = [disk for disk in map(_Disk, records) if disk.writes_ns]
-        spans: list[tuple[int, float]] = []
-        for reply in journal if disks else ():
-            if isinstance(reply, Complete) and reply.outcome == "ok" and reply.applied:
-                invoke = journal[reply.invoke]
-                assert isinstance(invoke, Invoke)
-                if meanings[meanings.kind(invoke.f, invoke.argument)].writes:
-                    saved_ns = sorted(disk.find_save_ns(invoke.time_ns) for disk in disks)
-                    spans.append((reply.time_ns, saved_ns[len(disks) // 2]))
-        spans.sort()
+        spans = sorted(
+            (reply_ns, sorted(disk.find_save_ns(sent_ns) for disk in disks)[len(disks) // 2])
+            for sent_ns, reply_ns in (writes_ns if disks else ())
+        )
         self._replies_ns = [reply_ns for reply_ns, _ in spans]
         self._durable_ns = [*accumulate((durable_ns for _, durable_ns in spans), max)]
         """For each reply, the first time at which its write and all earlier ones can be durable."""

@@ -24,6 +24,7 @@ from splitbrain.core.crash_states import RECORDING_FILE, FileRecording, Layout
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, from_journal
 from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.file_operations import OUTSIDE
 from splitbrain.core.journal import Complete, Record
 from splitbrain.core.meanings import Meanings
 from splitbrain.core.run import Plan
@@ -32,7 +33,7 @@ from splitbrain.engine.store.run_directory import RunDirectory, load_run
 from splitbrain.engine.store.sweep_file import Point
 from splitbrain.search.sweep.crash_images import Crash, CrashImages, Image
 from splitbrain.search.sweep.crash_moments import Moment, list_moments
-from splitbrain.search.sweep.early_replies import EarlyReplies
+from splitbrain.search.sweep.early_replies import EarlyReplies, list_writes
 from splitbrain.util.plurals import count_text
 
 KIND = "files"
@@ -47,6 +48,15 @@ _BEYOND_IMAGES = (
     *(Effect.UPGRADES, Effect.CHANGES_CLOCKS, Effect.UNKNOWN),
 )
 """After these, the system has other programs or other excuses than it would have on an image."""
+DECLARE = "if the daemon keeps state there, add its folder to `data_dirs` or `rewritten_dirs`"
+_ADVICE = {
+    "io_uring": "configure the daemon to use plain system calls",
+    "AIO": "configure the daemon to use plain system calls",
+    "mmap": "let the test map less data",
+    "another process": "let only the daemon change its files",
+    OUTSIDE: DECLARE,
+}
+_NAMED_FILES = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +73,8 @@ class CrashAtPoint:
     layout: Layout
     follows_early_reply: bool = False
     """Whether a write was acknowledged by then that no sync can have covered."""
+    lacks: str | None = None
+    """A file outside the images that was synced by then. Its absence may explain a failure."""
 
     @property
     def name(self) -> str:
@@ -85,6 +97,10 @@ class FileSurvey:
     all_crashes: dict[str, CrashAtPoint] = field(default_factory=dict)
     """By name, also those that leave the same as another."""
     not_swept: list[str] = field(default_factory=list)
+    gaps: dict[str, str] = field(default_factory=dict)
+    """As in `Survey`."""
+    models: Sequence[CrashImages] = ()
+    """One for each record."""
 
     def follows_early_reply(self, moment: Moment) -> bool:
         """Return whether a system that promises durability has replied before its sync."""
@@ -94,7 +110,26 @@ class FileSurvey:
 
     @cached_property
     def _early_replies(self) -> EarlyReplies:
-        return EarlyReplies(self.recording.records, self.journal, Meanings.of(self.evidence.facts))
+        return EarlyReplies(self.recording.records, self._writes_ns)
+
+    @cached_property
+    def _writes_ns(self) -> list[tuple[int, int]]:
+        return list_writes(self.journal, Meanings.of(self.evidence.facts))
+
+    def has_data_at(self, at_ns: int) -> bool:
+        """Return whether the history of a time, after the setup, has an acknowledged write."""
+        resets_ns = [it for it in read_history_resets(self.evidence.facts) if it < at_ns]
+        begin_ns = max([self.evidence.phase_start_ns("main") or 0, *resets_ns])
+        return any(begin_ns < begun and replied < at_ns for begun, replied in self._writes_ns)
+
+    def name_point(self, moment: Moment, armed_ns: int) -> str | None:
+        """Return the call of a moment as a trap counts it, from its arming. The end has none."""
+        if (point := moment.point) is None:
+            return None
+        record = next(it for it in self.recording.records if it.node == moment.node)
+        earlier = (it.point for it in record.operations if it.at_ns < armed_ns and it.point)
+        count = sum(replace(it, nth=point.nth) == point for it in earlier)
+        return str(replace(point, nth=point.nth - count))
 
     @property
     def history_begins_ns(self) -> int:
@@ -110,21 +145,23 @@ def survey_files(
     stored = load_run(run)
     assert stored.plan is not None
     journal = RunDirectory(run).read_journal()
-    recording = FileRecording(problem="the run has ended early")
+    recording = FileRecording(problem="the run has ended early", is_lost=True)
     if (run / RECORDING_FILE).exists():
         recording = msgspec.msgpack.decode((run / RECORDING_FILE).read_bytes(), type=FileRecording)
     evidence = replace(from_journal(journal), facts=stored.evidence.facts)
     survey = FileSurvey(plan=stored.plan, recording=recording, journal=journal, evidence=evidence)
-    if recording.problem is not None:
+    if recording.is_lost:
+        survey.gaps["files"] = f"no file operation was recorded: {recording.problem}"
+    elif recording.problem is not None:
         survey.not_swept.append(f"file operations: {recording.problem}")
-        return survey
-
-    moments = [*_select_moments(survey, span_ns)]
-    if any(moment.operation for moment in moments):
-        models = [CrashImages(record) for record in recording.records]
-        _find_points(survey, moments, models, lines)
-        _find_crashes(survey, moments, models)
-    survey.not_swept += _list_omissions(survey)
+    else:
+        moments = [*_select_moments(survey, span_ns)]
+        if any(moment.operation for moment in moments):
+            survey.models = [CrashImages(record) for record in recording.records]
+            _find_points(survey, moments, lines)
+            _find_crashes(survey, moments)
+        _note_unseen(survey, span_ns)
+        survey.not_swept += _list_omissions(survey)
     return survey
 
 
@@ -160,9 +197,7 @@ def _get_layout(survey: FileSurvey, moment: Moment) -> Layout:
     return structs.replace(layout, at_ns=0, is_set_up=is_set_up)
 
 
-def _find_points(
-    survey: FileSurvey, moments: Sequence[Moment], models: Sequence[CrashImages], lines: Lines
-) -> None:
+def _find_points(survey: FileSurvey, moments: Sequence[Moment], lines: Lines) -> None:
     lives = fault_lives(survey.evidence.faults)
     changes_ns = sorted(filter(None, (ns for it in lives for ns in (it.begun_ns, it.healed_ns))))
     changes_ns = sorted([*changes_ns, survey.evidence.phase_start_ns("main") or 0])
@@ -171,7 +206,7 @@ def _find_points(
         position = bisect_right(lines, moment.at_ns, key=lambda it: it[0])
         line = lines[position - 1][1] if position else ""
         stage = bisect_left(changes_ns, moment.at_ns)
-        can_tear = _make_images(survey, models, moment, Crash.TORN_WRITE) is not None
+        can_tear = _make_images(survey, moment, Crash.TORN_WRITE) is not None
         call = moment.point and (moment.point.daemon, moment.point.call, moment.point.files)
         alike.setdefault((line, moment.node, call, can_tear, stage), []).append(moment)
 
@@ -196,12 +231,10 @@ def _find_points(
             survey.moments[f"{name}-early"] = early
 
 
-def _make_images(
-    survey: FileSurvey, models: Sequence[CrashImages], moment: Moment, crash: Crash
-) -> tuple[Image, ...] | None:
+def _make_images(survey: FileSurvey, moment: Moment, crash: Crash) -> tuple[Image, ...] | None:
     """Return the image of each node; None if no write can be torn at this moment."""
-    images = []
-    for record, model, count in zip(survey.recording.records, models, moment.counts, strict=True):
+    records, images = survey.recording.records, []
+    for record, model, count in zip(records, survey.models, moment.counts, strict=True):
         is_only_killed = crash is Crash.TORN_WRITE and moment.node not in (record.node, "")
         if (image := model.at(count, Crash.KILL if is_only_killed else crash)) is None:
             return None
@@ -209,9 +242,7 @@ def _make_images(
     return tuple(images)
 
 
-def _find_crashes(
-    survey: FileSurvey, moments: Sequence[Moment], models: Sequence[CrashImages]
-) -> None:
+def _find_crashes(survey: FileSurvey, moments: Sequence[Moment]) -> None:
     def identify(images: Sequence[Image], moment: Moment) -> Hashable:
         layout = msgspec.json.encode(_get_layout(survey, moment))
         has_history = moment.at_ns > history_begins_ns
@@ -219,6 +250,8 @@ def _find_crashes(
 
     history_begins_ns = survey.history_begins_ns
     replies_ns = sorted(it.time_ns for it in survey.journal if isinstance(it, Complete))
+    unseen = [it for record in survey.recording.records for it in record.unseen]
+    outside = [it for it in unseen if it.way == OUTSIDE]
     tried: set[Hashable] = set()
     for crash in Crash:
         if crash in POWER_CUTS and not survey.recording.survives_power_cut:
@@ -226,11 +259,11 @@ def _find_crashes(
         last_moments = {
             identify(images, moment): (moment, images)
             for moment in moments
-            if (images := _make_images(survey, models, moment, crash)) is not None
+            if (images := _make_images(survey, moment, crash)) is not None
         }
         for point in survey.points:
             moment = survey.moments[point.name]
-            if (images := _make_images(survey, models, moment, crash)) is None:
+            if (images := _make_images(survey, moment, crash)) is None:
                 continue
             identity = identify(images, moment)
             last, images = last_moments[identity]  # whose times fit its history
@@ -243,6 +276,7 @@ def _find_crashes(
                 images=images,
                 layout=layout,
                 follows_early_reply=survey.follows_early_reply(last),
+                lacks=next((it.path for it in outside if it.at_ns < last.at_ns), None),
             )
             survey.all_crashes[found.name] = found
             if (case := (identity, bisect_left(replies_ns, last.at_ns))) not in tried:
@@ -250,18 +284,37 @@ def _find_crashes(
                 survey.crashes.append(found)
 
 
+def _note_unseen(survey: FileSurvey, span_ns: tuple[int, int] | None) -> None:
+    """Name the writes that are no points. They are a gap if they hide some of the test's."""
+    begin_ns, end_ns = span_ns or (survey.evidence.phase_start_ns("main") or 0, 1 << 63)
+    lines: dict[str, str] = {}
+    for record in survey.recording.records:
+        for it in record.unseen:
+            text = f"writes through {it.way}" + (f", as to {it.path}" if it.path else "")
+            if not it.is_made_up_for:
+                text += ", and all file operations after the first of them"
+            is_hiding = not it.is_made_up_for or (it.way == OUTSIDE and it.at_ns > begin_ns)
+            if is_hiding and it.at_ns < end_ns:
+                advice = _ADVICE.get(it.way, "run the test without what causes them")
+                name = "outside" if it.way == OUTSIDE else "-".join(it.way.split()[:3])
+                survey.gaps[f"{record.node}/{name}"] = f"the record lacks {text}; {advice}"
+            else:
+                lines.setdefault(it.way, text)
+    survey.not_swept += lines.values()
+
+
 def _list_omissions(survey: FileSurvey) -> Iterator[str]:
     recording = survey.recording
-    unseen = [it for record in recording.records for it in record.unseen]
-    for way, is_made_up_for in dict.fromkeys((it.way, it.is_made_up_for) for it in unseen):
-        path = next(it.path for it in unseen if it.way == way)
-        text = f"writes through {way}" + (f", as to {path}" if path else "")
-        yield text if is_made_up_for else f"{text}, and all file operations after the first of them"
     if not survey.points:
         return
     if not recording.survives_power_cut:
         yield "power cuts, since the system promises no durability against them"
-    if survey.history_begins_ns > survey.moments[survey.points[0].name].at_ns:
-        yield "the data of crashes before the workload's setup is over, or before reset_history()"
+    written = [
+        it.point.files for it in survey.moments.values() if it.point and it.point.call == "write"
+    ]
+    torn = {it.point.text for it in survey.all_crashes.values() if it.crash is Crash.TORN_WRITE}
+    if whole := [it for it in dict.fromkeys(reversed(written)) if f"write {it}" not in torn]:
+        files = ", ".join(whole[:_NAMED_FILES]) + (", …" if whole[_NAMED_FILES:] else "")
+        yield f"torn writes to {files}, since none crosses a page of 4 KiB: write more"
     if later := sum(point.count - 1 for point in survey.points):
         yield f"{count_text(later, 'file operation')} like an earlier one at the same line"

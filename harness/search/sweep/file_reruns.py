@@ -8,7 +8,7 @@ nothing. The run's checkers decide, after the nodes have been killed and started
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from msgspec import convert, structs
@@ -24,7 +24,7 @@ from splitbrain.engine.controller.script.recovery_check import NO_RECOVERY
 from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.search.sweep.crash_images import Crash
 from splitbrain.search.sweep.crash_moments import Moment
-from splitbrain.search.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
+from splitbrain.search.sweep.file_points import DECLARE, POWER_CUTS, CrashAtPoint, FileSurvey
 from splitbrain.search.sweep.image_plans import STARTS
 from splitbrain.search.sweep.image_probes import call_check, get_calls, judge_recovery
 from splitbrain.search.sweep.kind import Judge
@@ -66,7 +66,9 @@ class Rerun(Judge):
     def begin(self, cluster: Any) -> None:  # noqa: ANN401
         if "point" not in self.params:
             return
-        down_s = None if self.kind == "file-error" else _DOWN_S
+        # The first start after the kill must be that of the check, since it may mend the files.
+        is_checked_kill = self.kind == "file-crash" and self.outage_check is not None
+        down_s = None if self.kind == "file-error" or is_checked_kill else _DOWN_S
         self._fault = get_calls(cluster).arm(self.kind, self.nodes, self.params, down_s)
         if self.is_in_first_start:
             with suppress(StepError):  # a daemon may exit over the error
@@ -99,6 +101,8 @@ class Rerun(Judge):
             with suppress(StepError):
                 self._fault.heal()
         steps.take(check)
+        if self.kind == "file-crash":
+            self._fault.heal()  # the check holds the daemons down now
         for _ in range(STARTS):
             trouble = convert(steps.take(Recover()), Recovery).trouble
             if trouble is not None and trouble.symptom == NO_RECOVERY:
@@ -142,14 +146,11 @@ def make_rerun(survey: FileSurvey, began_ns: int, moment: Moment, fault: str) ->
     """Return the probe for a fault on one node. began_ns: when the recorded test has begun."""
     params: dict[str, object] = {"hold_ms": _HOLD_MS}
     if fault in ERRORS:
-        params = {"error": ERRORS[fault]}
+        # Without a promise, the data that a failed sync drops may have been acknowledged.
+        params = {"error": ERRORS[fault], "drops_data": survey.recording.survives_power_cut}
     is_in_first_start = moment.at_ns < began_ns
-    if (point := moment.point) is not None:
-        # A trap counts from its arming.
-        record = next(it for it in survey.recording.records if it.node == moment.node)
-        earlier = (it.point for it in record.operations if it.at_ns < began_ns and it.point)
-        count = sum(replace(it, nth=point.nth) == point for it in earlier)
-        params["point"] = str(replace(point, nth=point.nth - (0 if is_in_first_start else count)))
+    if point := survey.name_point(moment, 0 if is_in_first_start else began_ns):
+        params["point"] = point
     return Rerun(
         kind="file-error" if fault in ERRORS else "file-crash",
         nodes=[moment.node],
@@ -184,14 +185,30 @@ def make_confirmation(
     return rerun
 
 
-def describe_confirmation(crash: Crash, result: Try | None) -> str:
-    """Return what a real fault says about a finding."""
-    fault = "power cut" if crash in POWER_CUTS else "kill"
-    if result is None:
-        return "only modelled: no real fault tears a write on demand"
-    if result.outcome is Outcome.FAILED:
-        return f"confirmed: a real {fault} there ends with {result.symptom}"
-    if result.outcome is Outcome.UNKNOWN:
-        return f"only modelled: a real {fault} could not be judged: {result.text}"
-    verb = "missed the point" if result.outcome is Outcome.NOT_REACHED else "did not repeat it"
-    return f"only modelled: one real {fault} {verb}"
+def weigh_finding(finding: Try, crash: CrashAtPoint, reruns: Sequence[Try]) -> Try:
+    """Return a finding on an image with what real faults say about it, which may make it unknown.
+
+    A real power cut may keep more than an image, so it refutes nothing.
+    """
+    fault = "power cut" if crash.crash in POWER_CUTS else "kill"
+    if failure := next((it for it in reruns if it.outcome is Outcome.FAILED), None):
+        proof = f"confirmed: a real {fault} there ends with {failure.symptom}"
+        return structs.replace(finding, confirmation=proof)
+
+    is_refuted = any(it.outcome is Outcome.SURVIVED for it in reruns)
+    if is_refuted:
+        proof = f"a real {fault} there did not repeat it"
+    elif not reruns:
+        proof = "no real fault tears a write on demand"
+    elif reruns[-1].outcome is Outcome.UNKNOWN:
+        proof = f"a real {fault} could not be judged: {reruns[-1].text}"
+    else:
+        proof = f"a real {fault} missed the point"
+    if crash.lacks is not None:
+        doubt = f"the image lacks {crash.lacks}, and {proof}; {DECLARE}"
+    elif is_refuted and crash.crash is Crash.KILL:
+        doubt = f"{proof}; look for a rare race, or for state outside of `data_dirs`"
+    else:
+        return structs.replace(finding, confirmation=f"only modelled: {proof}")
+    text = f"an image ends with {finding.text}, but {doubt}"
+    return structs.replace(finding, outcome=Outcome.UNKNOWN, symptom="", text=text)

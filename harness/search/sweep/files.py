@@ -3,7 +3,8 @@
 The test runs once, and is recorded. Each image is then screened on a cluster that is kept. That
 takes a fraction of a second, but only suspects. The first suspect of each cause gets an ordinary
 run on a new cluster, which decides, and which is stored with its image. A rerun of the test with
-the real fault then says whether the failure is more than a model's.
+the real fault then says whether the failure is more than a model's. These runs take turns, since
+there may be only one set of machines.
 """
 
 import shutil
@@ -15,7 +16,6 @@ from msgspec import structs
 from splitbrain.core.crash_states import Recovery, RestoreImage, Trouble
 from splitbrain.core.errors import UsageError
 from splitbrain.core.facts import Facts
-from splitbrain.engine.controller.background import in_background
 from splitbrain.engine.report.commands import command_to_repeat, short_path
 from splitbrain.engine.store.run_directory import load_run
 from splitbrain.engine.store.sweep_file import Outcome, Point, Trial, Try
@@ -25,17 +25,20 @@ from splitbrain.search.sweep.file_points import KIND, CrashAtPoint, FileSurvey, 
 from splitbrain.search.sweep.file_reruns import (
     ERRORS,
     NODE_CRASH,
-    describe_confirmation,
     make_confirmation,
     make_rerun,
+    weigh_finding,
 )
 from splitbrain.search.sweep.image_plans import PATIENCE_S, make_restore_step
-from splitbrain.search.sweep.image_probes import ImageTrial, Notes, Recorder
+from splitbrain.search.sweep.image_probes import ImageTrial, Notes, Recorder, judge_start
 from splitbrain.search.sweep.kind import Bench, Probe, Recording, Survey
 from splitbrain.search.sweep.screeners import Screeners
 
 STORED_IMAGE = "image"
 """The fault of a trial that repeats a stored run. Its point is the directory of that run."""
+_REAL_KILLS = 3
+"""How many may try to repeat a finding, which can depend on a race."""
+_ONLY_START = "only the start was checked after a crash; pass after_crash to splitbrain.start()"
 
 
 class Files:
@@ -53,6 +56,8 @@ class Files:
         self._causes = Causes()
         self._patience_s = PATIENCE_S
         self._notes: Notes
+        self._needs_reads = False
+        """Whether it is up to the workload's final reads to judge the data."""
         self._put_off: set[str] = set()
         self._waiting: dict[str, tuple[Cause, Try]] = {}
         """The suspects whose cause was yet to get its verdict."""
@@ -69,16 +74,16 @@ class Files:
         faults = self.slow_faults if len(survey.recording.records) > 1 else ERRORS
         calls = [point.name for point in survey.points if survey.moments[point.name].point]
         trials += [Trial(fault=fault, point=name) for fault in faults for name in calls]
-        not_swept = [*survey.not_swept]
-        if trials and not notes.has_check:
-            if not (Facts(survey.evidence.facts).has_workload and survey.evidence.history):
-                not_swept.append(
-                    "the data after a crash: only the start was checked; "
-                    "pass after_crash to splitbrain.start()"
-                )
-            elif survey.recording.write is None:
-                not_swept.append("writes after a crash, since the workload can repeat none")
-        return Survey(survey.points, trials, not_swept)
+        not_swept, gaps = [*survey.not_swept], {**survey.gaps}
+        has_data = any(survey.has_data_at(it.last_moment.at_ns) for it in survey.crashes)
+        self._needs_reads = has_data and Facts(survey.evidence.facts).has_workload
+        if notes.has_check or not trials:
+            self._needs_reads = False
+        elif not self._needs_reads:
+            gaps["data"] = _ONLY_START
+        elif survey.recording.write is None:
+            not_swept.append("writes after a crash, since the workload can repeat none")
+        return Survey(survey.points, trials, not_swept, gaps)
 
     def describe_point(self, fault: str, name: str) -> Point:
         return Point(kind=self.name, name=name, text=name, source="nodes")
@@ -94,6 +99,7 @@ class Files:
         moment = self._survey.moments.get(trial.point)
         if moment is None or moment.point is None:
             return Try(outcome=Outcome.NOT_REACHED)
+        self._screeners.release()
         return bench.run_test(make_rerun(self._survey, self._notes.began_ns, moment, trial.fault))
 
     def _try_crash(self, trial: Trial, bench: Bench) -> Try | None:
@@ -120,8 +126,7 @@ class Files:
             return structs.replace(recovery, outcome=Outcome.UNKNOWN)
         if (trouble := recovery.trouble) is None:
             self._causes.note_pass(crash)
-            outcome = Outcome.SURVIVED if recovery.first_exit is None else Outcome.SECOND_ATTEMPT
-            return Try(outcome=outcome, text=recovery.first_exit or "")
+            return judge_start(recovery, needs_reads=self._has_data(crash))
 
         cause = self._causes.assign(crash, trouble)
         if cause.members[0] is not crash:
@@ -129,10 +134,11 @@ class Files:
             return self._share_verdict(crash, cause, suspicion, bench)
         verdict = Try(outcome=Outcome.UNKNOWN)
         try:
-            # Both may have to wait for a system that hangs, so they run side by side.
-            real = in_background(lambda: self._confirm(crash, trouble, bench), "real fault")
-            verdict = self._try_image(make_restore_step(self._survey, crash), bench)
-            verdict = structs.replace(verdict, cause=crash.name, confirmation=real.result())
+            restore = make_restore_step(self._survey, crash)
+            verdict = self._try_image(restore, bench, needs_reads=self._has_data(crash))
+            verdict = structs.replace(verdict, cause=crash.name)
+            if verdict.outcome is Outcome.FAILED:
+                verdict = weigh_finding(verdict, crash, self._confirm(crash, trouble, bench))
         finally:
             if not verdict.is_final:
                 self._causes.drop(cause)
@@ -141,14 +147,20 @@ class Files:
             cause.verdict.set_result(verdict)
         return verdict
 
-    def _confirm(self, crash: CrashAtPoint, trouble: Trouble, bench: Bench) -> str:
+    def _has_data(self, crash: CrashAtPoint) -> bool:
+        return self._needs_reads and self._survey.has_data_at(crash.last_moment.at_ns)
+
+    def _confirm(self, crash: CrashAtPoint, trouble: Trouble, bench: Bench) -> list[Try]:
+        """Return the results of the real fault."""
         rerun = make_confirmation(self._survey, self._notes.began_ns, crash, trouble)
-        if rerun is None:
-            return describe_confirmation(crash.crash, None)
-        other = bench.open_another()
-        result = other.run_test(rerun)
-        shutil.rmtree(other.folder, ignore_errors=True)
-        return describe_confirmation(crash.crash, result)
+        results: list[Try] = []
+        while rerun and len(results) < (_REAL_KILLS if crash.crash is Crash.KILL else 1):
+            other = bench.open_another()
+            results.append(other.run_test(rerun))
+            shutil.rmtree(other.folder, ignore_errors=True)
+            if results[-1].outcome is not Outcome.SURVIVED:
+                break
+        return results
 
     def _share_verdict(
         self, crash: CrashAtPoint, cause: Cause, result: Try, bench: Bench
@@ -165,14 +177,15 @@ class Files:
         return Try(
             outcome=verdict.outcome,
             symptom=verdict.symptom,
-            text=result.text,
+            text=result.text if verdict.outcome is Outcome.FAILED else verdict.text,
             cause=verdict.cause,
             is_certain=True,
             is_final=True,
         )
 
-    def _try_image(self, restore: RestoreImage, bench: Bench) -> Try:
-        result = bench.run_test(ImageTrial(restore))
+    def _try_image(self, restore: RestoreImage, bench: Bench, *, needs_reads: bool = False) -> Try:
+        self._screeners.release()
+        result = bench.run_test(ImageTrial(restore, needs_reads=needs_reads))
         if result.outcome is not Outcome.FAILED:
             return result
         run = short_path(Path(result.run or ""))

@@ -4,7 +4,7 @@ A *screening* tries many images on the same hosts, with little patience, and so 
 *trial* is an ordinary run of one image, whose plan has the image and the history before it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from msgspec import structs
@@ -18,8 +18,20 @@ from splitbrain.core.crash_states import (
     StoredFile,
     pack,
 )
+from splitbrain.core.fault_history import fault_lives
+from splitbrain.core.operating import AwaitArmed, StartNodes
 from splitbrain.core.run import Plan, RunResult
-from splitbrain.core.script import Call, End, Script, ScriptStep, SourceLine, read_history_resets
+from splitbrain.core.scenario import AwaitFault, Heal, Inject, Scenario
+from splitbrain.core.script import (
+    AwaitOperations,
+    Call,
+    End,
+    ResumeLoad,
+    Script,
+    ScriptStep,
+    SourceLine,
+    read_history_resets,
+)
 from splitbrain.search.sweep.crash_images import Crash, Image
 from splitbrain.search.sweep.crash_moments import Moment, cut_history
 from splitbrain.search.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSurvey
@@ -27,6 +39,10 @@ from splitbrain.search.sweep.file_points import POWER_CUTS, CrashAtPoint, FileSu
 PATIENCE_S = 2.0
 """How long a screening waits at least for the system to serve."""
 STARTS = 2
+REAL_KILL = "real-kill"
+"""The id of the fault in `plan_real_kill`."""
+_STEP_S = 20.0
+_LATER_OPERATIONS = 20
 _WORDS = {
     Crash.KILL: "a kill before",
     Crash.TORN_WRITE: "a kill within",
@@ -51,8 +67,9 @@ def make_restore_step(
     since_ns = max(read_history_resets(survey.evidence.facts), default=0)
     error_ns = max(record.clock_error_ns for record in records)
     checks_data = crash_ns > begins_ns
+    remark = _explain_loss(survey, crash) if crash.crash in POWER_CUTS else ""
     return RestoreImage(
-        crash=f"{_WORDS[crash.crash]} {_describe_moment(crash.last_moment)}",
+        crash=f"{_WORDS[crash.crash]} {_describe_moment(crash.last_moment)}{remark}",
         is_power_cut=crash.crash in POWER_CUTS,
         images={
             record.node: _pack_image(image, earlier)
@@ -71,6 +88,14 @@ def _describe_moment(moment: Moment) -> str:
     if moment.operation is None or moment.point is None:
         return "the end of the test"
     return f"the {moment.point.call} of {moment.operation.path} on {moment.node}"
+
+
+def _explain_loss(survey: FileSurvey, crash: CrashAtPoint) -> str:
+    """Return a remark if the usual options of ext4 may prevent this image."""
+    for model, count in zip(survey.models, crash.last_moment.counts, strict=True):
+        if path := model.find_unsaved_replacement(count, crash.crash):
+            return f"; on ext4, the loss in {path} may need the option noauto_da_alloc"
+    return ""
 
 
 def _pack_image(image: Image, earlier: Image) -> NodeImage:
@@ -112,6 +137,46 @@ def plan_trial(survey: FileSurvey, crash: CrashAtPoint) -> Plan:
     return _make_plan(survey, [make_restore_step(survey, crash)])
 
 
+def plan_real_kill(survey: FileSurvey, crash: CrashAtPoint) -> Plan:
+    """Return the plan of a hunt's recording, with the kill that an image stands for."""
+    plan, moment = survey.plan, crash.last_moment
+    begun_ns = {it.id: it.begun_ns or moment.at_ns for it in fault_lives(survey.evidence.faults)}
+    starts_ns = [begun_ns.get(it.injects[0].id, moment.at_ns) for it in plan.scenarios]
+    armed_ns = max((it for it in starts_ns if it < moment.at_ns), default=0)
+    if (point := survey.name_point(moment, armed_ns)) is None:
+        end = (Inject(REAL_KILL, "kill", "all"), AwaitFault(REAL_KILL))
+        return _with_scenarios(plan, *plan.scenarios, Scenario("a real kill", end, when="last"))
+
+    kill = Inject(REAL_KILL, "file-crash", "all", {"point": point})
+    if armed_ns:
+        *earlier, last = plan.scenarios[: starts_ns.index(armed_ns) + 1]
+        at = last.steps.index(last.injects[0])
+        heals = (Heal(it.id, _STEP_S) for it in last.injects)
+        armed = (*last.steps[:at], kill, *last.steps[at:], *heals, AwaitFault(REAL_KILL, _STEP_S))
+        return _with_scenarios(plan, *earlier, structs.replace(last, steps=armed))
+
+    # Only a script can set a trap before the first start, which the kill may then spoil.
+    start: list[ScriptStep] = [
+        StartNodes({it.node: () for it in survey.recording.records}),
+        ResumeLoad(),
+    ]
+    steps: list[ScriptStep] = [kill, AwaitArmed(REAL_KILL, _STEP_S), *start]
+    steps += [
+        AwaitFault(REAL_KILL, _STEP_S),
+        Heal(REAL_KILL, _STEP_S),
+        *start,
+        AwaitOperations(_LATER_OPERATIONS),
+    ]
+    calls = tuple(structs.replace(it, may_fail=it.step in start) for it in _number_calls(steps))
+    script = Script(test=plan.test, starts_load=False, stopped=("all",), calls=calls)
+    return replace(plan, script=script, scenarios=(), nemeses=(kill.kind,))
+
+
+def _with_scenarios(plan: Plan, *scenarios: Scenario) -> Plan:
+    kinds = dict.fromkeys(step.kind for scenario in scenarios for step in scenario.injects)
+    return replace(plan, scenarios=scenarios, nemeses=(*kinds,))
+
+
 def is_screening(plan: Plan) -> bool:
     """Return whether a plan is one of `plan_screening`."""
     step = plan.crash_image
@@ -128,15 +193,14 @@ def prepare_script(script: Script) -> Script:
     return structs.replace(script, calls=(), starts_load=False, records_files=False)
 
 
+def _number_calls(steps: Iterable[ScriptStep]) -> Iterator[Call]:
+    for number, step in enumerate([*steps, End()], 1):
+        yield Call(step, SourceLine("sweep", number, type(step).__name__), id=number)
+
+
 def _make_plan(survey: FileSurvey, restores: Iterable[RestoreImage]) -> Plan:
     plan = survey.plan
-    steps: list[ScriptStep] = []
-    for restore in restores:
-        steps += [restore, *[Recover()] * STARTS]
-    calls = tuple(
-        Call(step, SourceLine("sweep", number, type(step).__name__), id=number)
-        for number, step in enumerate([*steps, End()], 1)
-    )
+    calls = (*_number_calls(step for it in restores for step in (it, *[Recover()] * STARTS)),)
     script = structs.replace(prepare_script(plan.script or Script(test=plan.test)), calls=calls)
     return replace(
         plan,

@@ -36,6 +36,10 @@ from splitbrain.search.sweep.witness import describe_error
 
 FAILED_CHECK = "after-crash"
 """The symptom if the test's own function has raised."""
+_UNREAD = (
+    "the daemons have started, but nothing has read their data, as before reset_history() or "
+    "without final reads in the workload; pass after_crash to splitbrain.start()"
+)
 _WITHDRAWING = {str(rule) for rule in Rule if rule.value.action is Action.WITHDRAW}
 
 
@@ -139,8 +143,9 @@ class ImageTrial(Replacement):
 
     _recovery: Recovery
 
-    def __init__(self, restore: RestoreImage) -> None:
+    def __init__(self, restore: RestoreImage, *, needs_reads: bool) -> None:
         self._restore = restore
+        self._needs_reads = needs_reads
 
     def prepare(self, script: Script) -> Script:
         return prepare_script(script)
@@ -155,9 +160,15 @@ class ImageTrial(Replacement):
             return structs.replace(result, files=files, is_final=True)
         if result.outcome is Outcome.UNKNOWN:
             return structs.replace(result, is_final=run.failure is None)
-        if (first_exit := self._recovery.first_exit) is not None:
-            return Try(outcome=Outcome.SECOND_ATTEMPT, text=first_exit)
-        return result
+        return judge_start(self._recovery, needs_reads=self._needs_reads)
+
+
+def judge_start(recovery: Recovery, *, needs_reads: bool) -> Try:
+    """Return the result of an image without trouble. needs_reads: only they can judge its data."""
+    if needs_reads and not recovery.has_read:
+        return Try(outcome=Outcome.UNKNOWN, text=_UNREAD, is_final=True)
+    outcome = Outcome.SURVIVED if recovery.first_exit is None else Outcome.SECOND_ATTEMPT
+    return Try(outcome=outcome, text=recovery.first_exit or "")
 
 
 def judge_recovery(run: RunResult, trouble: Trouble | None) -> Try:

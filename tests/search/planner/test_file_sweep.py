@@ -26,7 +26,7 @@ from splitbrain.search.planner.experience import locate_experience_file
 from splitbrain.search.planner.file_sweep import FileSweep
 from splitbrain.search.planner.planner import Planner
 from splitbrain.search.sweep.crash_images import Crash
-from splitbrain.search.sweep.image_plans import is_screening
+from splitbrain.search.sweep.image_plans import REAL_KILL, is_screening
 
 POINTS = [Point(kind="files", name=f"p{n}", text="rename log", source="n1") for n in range(10)]
 CRASHES = [
@@ -35,10 +35,12 @@ CRASHES = [
         point=point,
         name=f"{crash}@{point.name}",
         follows_early_reply=point is POINTS[7],
+        lacks=None,
     )
     for crash in (Crash.KILL, Crash.DATA_LOST)
     for point in POINTS
 ]
+LOST = Failure("set", "lost-element")
 LOSS = Trouble(symptom="lost-element", text="", signature="lost-element")
 
 
@@ -67,6 +69,7 @@ class Hunting:
         self.recordings, self.screened, self.trials, self.counted = [], [], [], []
         self.suspected, self.failing = (), ()
         self.recording_failures = ()
+        self.left_s, self.real_kills, self.real_result = None, 0, {}
         self.planner = Planner(plans or planned(node_count=1), store)
         self.sweep = FileSweep(self.planner, lambda: self.now_s)
         moment = SimpleNamespace(point=SimpleNamespace(call="rename"), at_ns=1)
@@ -78,16 +81,20 @@ class Hunting:
                 moments={point.name: moment for point in points},
                 crashes=CRASHES,
                 evidence=Evidence(),
+                gaps={},
                 not_swept=["writes through mmap"],
             )
 
         monkeypatch.setattr(file_sweep, "survey_files", survey)
         monkeypatch.setattr(image_queue, "plan_screening", plan_images)
         monkeypatch.setattr(image_queue, "plan_trial", lambda it, one: plan_images(it, [one], None))
+        monkeypatch.setattr(
+            image_queue, "plan_real_kill", lambda it, _: replace(it.plan, test=REAL_KILL)
+        )
 
     def run(self, count):
         for seed in range(count):
-            result, took_s = self.perform(self.sweep.choose_plan(seed))
+            result, took_s = self.perform(self.sweep.choose_plan(seed, self.left_s))
             self.now_s += took_s
             self.sweep_s += took_s * bool(result.plan.script or result.plan.records_files)
             if self.sweep.admit_result(result):
@@ -104,6 +111,9 @@ class Hunting:
             played=Played(writes=1000),
             observed=Observed(declared=("redis",)),
         )
+        if plan.test == REAL_KILL:
+            self.real_kills += 1
+            return replace(result, **self.real_result), 10
         if plan.records_files:
             self.recordings.append(plan)
             return replace(result, failures=self.recording_failures), 10
@@ -112,9 +122,8 @@ class Hunting:
         names = [call.step.crash for call in plan.script.calls]
         if not is_screening(plan):
             self.trials += names
-            return replace(result, status=Status.INVALID) if names[
-                0
-            ] in self.failing else result, 10
+            failed = replace(result, status=Status.INVALID, failures=(LOST,))
+            return failed if names[0] in self.failing else result, 10
         self.screened += names
         recoveries = [Recovery(trouble=LOSS if it in self.suspected else None) for it in names]
         return TrialResult(plan=plan, status=Status.UNKNOWN, recoveries=recoveries), len(names)
@@ -153,8 +162,43 @@ def test_one_trial_confirms_all_suspects_alike_but_a_power_cut_hides_no_kill(hun
     hunting = hunt()
     hunting.suspected = hunting.failing = [it.name for it in CRASHES]
     hunting.run(20)
-    assert sorted(name.partition("@")[0] for name in hunting.trials) == ["data-lost", "kill"]
+    assert sorted(it.partition("@")[0] for it in {*hunting.trials}) == ["data-lost", "kill"]
     assert [result.status for result in hunting.counted].count(Status.INVALID) == 2
+
+
+STRUCK = {"reaches": [SimpleNamespace(id=REAL_KILL)]}
+
+
+@pytest.mark.parametrize(
+    ("real_result", "left_s", "real_kills", "is_finding"),
+    [
+        (STRUCK, None, 2, False),
+        ({}, None, 1, True),
+        ({**STRUCK, "status": Status.UNKNOWN}, None, 1, True),
+        ({**STRUCK, "status": Status.INVALID, "failures": (LOST,)}, None, 1, True),
+        (STRUCK, 30, 0, True),
+    ],
+    ids=["passes", "misses", "is unknown", "fails", "has no time"],
+)
+def test_a_failed_kill_is_no_finding_and_no_pass_if_the_real_one_passes(
+    hunt, real_result, left_s, real_kills, is_finding
+):
+    hunting = hunt(planned(("kill", "file-crash"), node_count=1))
+    hunting.suspected = hunting.failing = [it.name for it in CRASHES]
+    hunting.real_result, hunting.left_s = real_result, left_s
+    hunting.run(10)
+    assert hunting.real_kills == real_kills
+    assert sum(bool(result.failures) for result in hunting.counted) == is_finding
+    doubts = ["a real kill there did not" in it for it in hunting.sweep.list_doubts()]
+    assert doubts == ([] if is_finding else [True])
+
+
+def test_a_hunt_that_ends_before_the_real_kill_does_not_pass(hunt):
+    hunting = hunt(planned(("kill", "file-crash"), node_count=1))
+    hunting.suspected = hunting.failing = [it.name for it in CRASHES]
+    hunting.run(4)
+    assert (len(hunting.trials), hunting.real_kills) == (1, 0)
+    assert "no time was left" in hunting.sweep.list_doubts()[0]
 
 
 def test_a_suspicion_that_trials_refute_is_dropped_and_covers_nothing_else(hunt):
@@ -200,7 +244,11 @@ def test_the_first_screening_has_each_sort_of_crash_and_of_call(hunt, monkeypatc
     rare_call = Point(kind="files", name="rare", text="delete log", source="n1")
     crashes = [
         SimpleNamespace(
-            crash=crash, point=point, name=f"{crash}@{point.name}", follows_early_reply=False
+            crash=crash,
+            point=point,
+            name=f"{crash}@{point.name}",
+            follows_early_reply=False,
+            lacks=None,
         )
         for crash, point in (
             *((Crash.KILL, point) for point in (*POINTS, rare_call)),

@@ -5,7 +5,7 @@ import pytest
 from splitbrain.core.file_operations import FileOperation, FileRecord
 from splitbrain.core.journal import Complete, Invoke
 from splitbrain.core.meanings import BUILT_IN_MEANINGS
-from splitbrain.search.sweep.early_replies import EarlyReplies
+from splitbrain.search.sweep.early_replies import EarlyReplies, list_writes
 
 SAVES_AT_10 = (FileOperation("write", at_ns=10, is_synced=True),)
 SAVES_AT_30 = (FileOperation("write", at_ns=18), FileOperation("sync", at_ns=30))
@@ -19,7 +19,7 @@ def list_unsynced_times(operations_by_node, f="write", outcome="ok"):
         Invoke(time_ns=5, process=0, session=0, node="n", f=f, key=0, argument=1),
         Complete(time_ns=20, invoke=0, outcome=outcome),
     ]
-    replies = EarlyReplies(records, journal, BUILT_IN_MEANINGS)
+    replies = EarlyReplies(records, list_writes(journal, BUILT_IN_MEANINGS))
     return [ns for ns in (12, 20, 25, 30, 35) if replies.is_unsynced_at(ns)]
 
 

@@ -7,10 +7,14 @@ from made_recordings import END_NS, MAIN_NS, SETUP_NS, fault, record, survey, sy
 
 from splitbrain.core.crash_states import Layout
 from splitbrain.core.effects import Effect
-from splitbrain.core.file_operations import Unseen
+from splitbrain.core.file_operations import OUTSIDE, Unseen
 
 LARGE = b"x" * 5000
 THREE_CALLS = record(write(3000), sync(4000), write(5000, name="table"))
+
+
+def list_omissions(found):
+    return [text for text in found.not_swept if not text.startswith("torn writes")]
 
 
 def count_calls(found):
@@ -29,7 +33,7 @@ def test_calls_that_are_alike_are_one_point_at_the_first_of_them():
     found = survey(record(write(3000), sync(3100), write(3200), write(3300), sync(3400)))
     assert count_calls(found) == {"n1/write/log/1": 3, "n1/sync/log/1": 2, "end": 1}
     assert list_times(found) == [3000, 3100, END_NS]
-    assert found.not_swept == ["3 file operations like an earlier one at the same line"]
+    assert list_omissions(found) == ["3 file operations like an earlier one at the same line"]
 
 
 def test_a_call_after_an_early_reply_is_a_further_point_that_takes_no_number():
@@ -88,7 +92,7 @@ def test_equal_files_are_tried_once_with_the_longest_history_that_they_must_hold
     assert list_crashes(found) == ["kill@n1/write/log/1", "kill@n1/sync/log/1", "kill@end"]
     assert [crash.last_moment.at_ns for crash in found.crashes] == [3000, 5000, END_NS]
     assert "data-lost@end" in found.all_crashes
-    assert found.not_swept == []
+    assert list_omissions(found) == []
 
 
 @pytest.mark.parametrize("promises", [True, False])
@@ -117,8 +121,17 @@ def test_a_system_that_crashes_before_the_phase_setup_must_be_set_up_again():
 def test_data_is_known_only_after_the_workloads_setup_and_the_last_reset(arguments, begins_ns):
     found = survey(record(write(1500), sync(3000)), **arguments)
     assert found.history_begins_ns == begins_ns
-    assert ("the data of crashes before" in "".join(found.not_swept)) is bool(begins_ns)
-    assert not survey(THREE_CALLS, **arguments).not_swept
+
+
+def test_there_is_data_from_a_reply_to_a_write_until_the_next_reset():
+    found = survey(THREE_CALLS, requests=[(1100, 1200), (2900, 3100)], resets_ns=[4500])
+    assert [*filter(found.has_data_at, (2500, 3000, 3200, 4400, 4600))] == [3200, 4400]
+
+
+def test_the_files_are_named_to_which_no_write_can_be_torn():
+    (text,) = survey(record(write(3000, LARGE), write(4000, name="table"))).not_swept
+    assert text.startswith("torn writes to table, since none crosses a page")
+    assert not survey(record(write(3000, LARGE))).not_swept
 
 
 def test_equal_files_are_tried_again_once_their_data_can_be_checked():
@@ -135,27 +148,31 @@ def test_nothing_is_swept_after_a_fault_that_an_image_cannot_stand_for():
     faults += fault("upgrade", Effect.UPGRADES, 6000, 6100)
     found = survey(THREE_CALLS, faults=faults)
     assert list_times(found) == [3000, 4000]
-    assert found.not_swept == ["file operations after the fault wipe-1"]
-    assert not survey(THREE_CALLS, faults=faults, span_ns=(0, 4200)).not_swept
+    assert list_omissions(found) == ["file operations after the fault wipe-1"]
+    assert not list_omissions(survey(THREE_CALLS, faults=faults, span_ns=(0, 4200)))
 
 
 def test_nothing_is_swept_while_the_system_need_not_serve():
     layouts = (Layout(), Layout(at_ns=3500, is_restorable=False), Layout(at_ns=4500))
     found = survey(THREE_CALLS, layouts=layouts)
     assert list_times(found) == [3000, 5000, END_NS]
-    assert ["keeps needed nodes stopped" in text for text in found.not_swept] == [True]
+    assert ["keeps needed nodes stopped" in text for text in list_omissions(found)] == [True]
 
 
 def test_calls_whose_order_among_nodes_is_unknown_are_counted_as_left_out():
     found = survey(THREE_CALLS, record(write(4001), node="n2", clock_error_ns=5))
     assert list_times(found) == [3000, 5000, END_NS]
-    assert found.not_swept == ["2 file operations at which the files of another node are not known"]
+    assert list_omissions(found) == [
+        "2 file operations at which the files of another node are not known"
+    ]
 
 
 def test_one_call_beside_changes_of_a_mapped_file_is_counted_too():
     mapped = replace(write(3500), call="mmap", point=None)
     found = survey(THREE_CALLS, record(mapped, node="n2"))
-    assert found.not_swept == ["1 file operation at which the files of another node are not known"]
+    assert list_omissions(found) == [
+        "1 file operation at which the files of another node are not known"
+    ]
 
 
 def test_writes_that_the_tracer_has_not_seen_are_named():
@@ -163,10 +180,18 @@ def test_writes_that_the_tracer_has_not_seen_are_named():
     unseen = (mapped, replace(mapped, path="/data/log"), Unseen("AIO", "", 2, 4500))
     found = survey(replace(THREE_CALLS, unseen=unseen))
     assert list_times(found) == [3000, 4000]
-    assert found.not_swept == [
-        "writes through mmap, as to /data/table",
-        "writes through AIO, and all file operations after the first of them",
-    ]
+    assert list_omissions(found) == ["writes through mmap, as to /data/table"]
+    assert [*found.gaps] == ["n1/AIO"]
+    assert "AIO, and all file operations after the first of them; configure" in found.gaps["n1/AIO"]
+    assert not survey(replace(THREE_CALLS, unseen=unseen), span_ns=(0, 4200)).gaps
+
+
+@pytest.mark.parametrize(("last_ns", "gaps"), [(MAIN_NS - 1, []), (MAIN_NS + 1, ["n1/outside"])])
+def test_a_sync_elsewhere_ends_no_record_and_is_a_gap_only_during_the_test(last_ns, gaps):
+    unseen = [Unseen(OUTSIDE, "/etc/it", 1, ns, is_made_up_for=True) for ns in (600, last_ns)]
+    found = survey(record(write(500), write(3000), unseen=tuple(unseen)), survives_power_cut=False)
+    assert [crash.lacks for crash in found.crashes] == [None, "/etc/it", "/etc/it"]
+    assert [*found.gaps] == gaps
 
 
 def test_a_run_without_file_operations_has_no_point_not_even_its_end():
@@ -176,4 +201,6 @@ def test_a_run_without_file_operations_has_no_point_not_even_its_end():
 
 def test_a_run_without_a_recording_says_why():
     assert survey(problem="no tracer").not_swept == ["file operations: no tracer"]
-    assert survey().not_swept == ["file operations: the run has ended early"]
+    assert not survey(problem="no tracer").gaps
+    assert "too much" in survey(problem="too much", is_lost=True).gaps["files"]
+    assert "the run has ended early" in survey().gaps["files"]

@@ -96,10 +96,20 @@ def test_a_power_cut_is_blamed_only_against_a_promise(project, promises):
 
 
 @pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
-def test_a_start_at_the_second_attempt_is_no_failure(project):
-    output = sweep(project, "kill@n1/write/format/1", 0, bug="second-attempt")
-    assert list_trials(project, Outcome.SECOND_ATTEMPT) == ["kill@n1/write/format/1"]
-    assert "1 starts only at the second attempt" in output
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_start_at_the_second_attempt_needs_a_supervisor(project, restarts):
+    options = {"bug": "second-attempt", "restarts": restarts}
+    output = sweep(project, "kill@n1/write/format/1", int(not restarts), **options)
+    outcome = Outcome.SECOND_ATTEMPT if restarts else Outcome.FAILED
+    assert list_trials(project, outcome) == ["kill@n1/write/format/1"]
+    assert "starts only at the second attempt" in output
+
+
+@pytest.mark.slow("CI decides this without hosts")
+def test_a_finding_that_a_real_kill_does_not_repeat_is_unknown(project):
+    output = sweep(project, "kill@end", 1, bug="birth")
+    assert list_trials(project, Outcome.UNKNOWN) == ["kill@end"]
+    assert "a real kill there did not repeat it" in output
 
 
 @pytest.mark.slow("CI has a sweep that tests nothing, and so does not pass")
@@ -124,7 +134,7 @@ def test_one_node_crashes_among_live_peers(project):
 @pytest.mark.slow("CI sweeps this store's files when it is correct, and with two of its bugs")
 def test_an_own_driver_checks_the_data_in_its_function(project):
     project.write(WITH_DRIVER.format(check=None))
-    assert "only the start was checked" in project.run("pytest --splitbrain-sweep=data-lost", 0)
+    assert "only the start was checked" in project.run("pytest --splitbrain-sweep=data-lost", 1)
 
     project.write(WITH_DRIVER.format(check="read"))
     output = project.run("pytest --splitbrain-sweep=data-lost", 1)

@@ -3,13 +3,20 @@
 from dataclasses import replace
 
 import pytest
-from made_recordings import INITIAL, PLAN, record, survey, sync, write
+from made_recordings import INITIAL, PLAN, fault, record, survey, sync, write
 
 from splitbrain.core.crash_states import Recover, RestoreImage, unpack
+from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import from_journal
-from splitbrain.core.file_operations import InitialFile
+from splitbrain.core.file_operations import FileOperation, InitialFile
+from splitbrain.core.scenario import Inject, Scenario
 from splitbrain.core.script import End, Script
-from splitbrain.search.sweep.image_plans import make_restore_step, plan_screening, plan_trial
+from splitbrain.search.sweep.image_plans import (
+    make_restore_step,
+    plan_real_kill,
+    plan_screening,
+    plan_trial,
+)
 
 CALLS = record(write(3000, b"one"), sync(4000), write(5000, b"two", name="table"))
 REQUESTS = [(2100, 2200), (2900, 4100), (4900, 5100), (5200, 5300)]
@@ -69,6 +76,33 @@ def test_an_image_has_folders_and_links_and_each_content_once():
         ("/data/to", 0, None, "x"),
     ]
     assert list_contents(step) == [b"one", b"two"]
+
+
+def test_an_image_has_the_attributes_and_times_of_the_end_of_its_history():
+    label = FileOperation("attributes", 2, xattrs=(("user.a", b"1"),))
+    writes = (replace(write(ns, b"same"), times=((2, 1, ns),)) for ns in (3000, 4000))
+    log = restore("kill@end", record(label, *writes)).images["n1"].files[1]
+    assert (log.xattrs, log.times_ns) == (label.xattrs, (1, 4000))
+
+
+def test_a_step_says_if_the_usual_ext4_may_prevent_its_loss():
+    calls = record(FileOperation("truncate", 2), write(3000))
+    assert "/data/log may need the option noauto_da_alloc" in restore("data-lost@end", calls).crash
+    assert "ext4" not in restore("kill@end", calls).crash
+
+
+def test_a_real_kill_is_armed_before_the_first_start_or_in_its_scenario():
+    second = replace(write(5000), point=replace(write(5000).point, nth=2))
+    faults = fault("kill", Effect.ENDS_PROCESS, 4000, 4500)
+    found = survey(record(write(3000), second), faults=faults)
+    scenarios = [Scenario("", (Inject(name, "kill"),)) for name in ("kill-1", "kill-2")]
+    found.plan = replace(PLAN, scenarios=scenarios)
+    first, later, end = (plan_real_kill(found, crash) for crash in found.crashes[:3])
+    (scenario,) = later.scenarios
+    assert first.script.stopped == ("all",)
+    assert first.script.injects[0].params == {"point": "db: write log #1"}
+    assert scenario.steps[0].params == {"point": "db: write log #1"}
+    assert [it.injects[0].id for it in end.scenarios] == ["kill-1", "kill-2", "real-kill"]
 
 
 def test_a_node_without_data_folders_gets_no_image():

@@ -36,11 +36,11 @@ class Agent:
         return Mock(stdout=b"bad header")
 
 
-def recover(*replies):
+def recover(*replies, restarts=False):
     """Screen an image. Return the trouble, the first exit, and how many replies were not needed."""
     agent = Agent(replies)
     daemons = AgentDaemons({"n1": agent}.get, {"n1": ""}, {})
-    daemons.start({"n1": [DaemonSpec(name="db", argv=())]})
+    daemons.start({"n1": [DaemonSpec(name="db", argv=(), restarts=restarts)]})
     daemons.kill(KEPT_DOWN, ["n1"])
     run = Mock(system=System())
     run.cluster.daemons = daemons
@@ -64,8 +64,11 @@ def recover(*replies):
     return None, check.first_exit, len(agent.replies)
 
 
-def test_a_daemon_that_exits_on_an_image_may_start_at_the_second_attempt():
-    assert recover(EXITS, READY) == (None, "db on n1 exits: bad header", 0)
+def test_only_a_daemon_that_restarts_may_start_at_the_second_attempt():
+    assert recover(EXITS, READY, restarts=True) == (None, "db on n1 exits: bad header", 0)
+    trouble, _, unused = recover(EXITS, READY)
+    assert (trouble.is_outage, unused) == (True, 0)
+    assert "bad header; it starts only at the second attempt" in trouble.text
 
 
 def test_a_daemon_that_exits_twice_is_an_outage_and_no_hang():

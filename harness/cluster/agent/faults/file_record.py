@@ -286,7 +286,10 @@ class Recorder(tracing.Job):
             change = self._changes.expect(stop)
         except UnseenError as unseen:
             way, path = unseen.args
-            self._note_gap(way, path, since_check=way == OTHER_PROCESS)
+            if way == OUTSIDE:
+                self._note_outside(path)
+            else:
+                self._note_gap(way, path, since_check=way == OTHER_PROCESS)
             change = Change(lambda _: None, is_alone=False)  # so that its point is counted
         except PermissionError as error:  # the daemon may be allowed what the tracer is not
             self._note_gap(_FORBIDDEN, error.filename or "")
@@ -446,6 +449,12 @@ class Recorder(tracing.Job):
 
     def _get_now(self) -> tuple[int, int]:
         return len(self._operations), time.monotonic_ns()
+
+    def _note_outside(self, path: str) -> None:
+        """Keep the first and the last sync of other files. The data files are still all known."""
+        self._note_unseen(OUTSIDE, path, self._get_now(), is_made_up_for=True)
+        first = self._unseen[OUTSIDE, True]
+        self._unseen["last", True] = {**first, "path": path, "at_ns": time.monotonic_ns()}
 
     def _note_gap(self, way: str, path: str, *, since_check: bool = False) -> None:
         # A known gap explains the differences that follow it.

@@ -33,7 +33,7 @@ from splitbrain.user_code.role_systems import parts_of
 from splitbrain.user_code.tracebacks import step_error_text
 
 NO_RECOVERY = "no-recovery"
-_ONLY_SECOND = "it starts only at the second attempt; if a supervisor does that, set restarts=True"
+_ONLY_SECOND = "it starts only at the second attempt (set restarts=True if it has a supervisor)"
 _POLL_S = 0.01
 _RETRY_S = 0.05
 _PEERS_S = 3.0
