@@ -45,6 +45,8 @@ class Suspicions:
 
     trials: Counter[str] = field(default_factory=Counter)
     confirmed: set[str] = field(default_factory=set)
+    refuted: set[str] = field(default_factory=set)
+    """What real kills have not repeated. No sort of crash gets a trial for it any more."""
     doubts: dict[str, str] = field(default_factory=dict)
     """By signature, a failed trial that does not count, and why."""
     patience_s: float = PATIENCE_S
@@ -102,6 +104,14 @@ class ImageQueue:
                 # The trial of a hang takes longest, and can wait.
                 add = self.suspects.append if recovery.trouble.is_hang else self.suspects.appendleft
                 add((f"{cause}: {recovery.trouble.signature}", crash))
+        # Only a kill can be tried for real, which shows whether the images are to blame.
+        by_kill = {_get_trouble(it) for it, crash in self.suspects if crash.crash is Crash.KILL}
+        self.suspects = deque(
+            sorted(
+                self.suspects,
+                key=lambda it: it[1].crash is not Crash.KILL and _get_trouble(it[0]) in by_kill,
+            )
+        )
         self._drop_decided_suspects()
 
     def add_trial(self, result: TrialResult, *, has_time: bool) -> bool:
@@ -125,15 +135,16 @@ class ImageQueue:
         self._kills_left = self._kills_left - 1 if has_passed else 0
         if has_passed and not (self._kills_left and has_time):
             self._doubt(held, "a real kill there did not repeat it")
-            self._end_suspicion(Status.UNKNOWN, is_repeated=True)
+            self.suspicions.refuted.add(_get_trouble(self.suspects[0][0]))
+            self._end_suspicion(Status.UNKNOWN)
 
     def _doubt(self, trial: TrialResult, why: str) -> None:
         failures = ", ".join(it.anomaly for it in trial.failures)
         text = f"a crash image ends with {failures}, but {why}; see {trial.path}"
         self.suspicions.doubts[self.suspects[0][0]] = text
 
-    def _end_suspicion(self, status: Status, *, is_repeated: bool) -> None:
-        """is_repeated: whether no other suspect with its signature needs a trial."""
+    def _end_suspicion(self, status: Status, *, is_repeated: bool = False) -> None:
+        """is_repeated: whether the hunt repeats the trial to get a verdict."""
         signature, crash = self.suspects.popleft()
         self._held, self._kills_left = None, 0
         self.suspicions.trials[signature] += MOST_TRIALS if is_repeated else 1
@@ -149,8 +160,14 @@ class ImageQueue:
     def _drop_decided_suspects(self) -> None:
         undecided: deque[tuple[str, CrashAtPoint]] = deque()
         for signature, crash in self.suspects:
+            is_refuted = _get_trouble(signature) in self.suspicions.refuted
             if signature in self.suspicions.confirmed:
                 self.note_judged(crash)
-            elif self.suspicions.trials[signature] < MOST_TRIALS:
+            elif self.suspicions.trials[signature] < MOST_TRIALS and not is_refuted:
                 undecided.append((signature, crash))
         self.suspects = undecided
+
+
+def _get_trouble(signature: str) -> str:
+    """Return a signature without its sort of crash."""
+    return signature.partition(": ")[2]

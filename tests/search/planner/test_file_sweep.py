@@ -193,6 +193,15 @@ def test_a_failed_kill_is_no_finding_and_no_pass_if_the_real_one_passes(
     assert doubts == ([] if is_finding else [True])
 
 
+def test_other_crashes_that_fail_like_a_refuted_kill_accuse_nobody(hunt):
+    hunting = hunt()
+    hunting.suspected = hunting.failing = [it.name for it in CRASHES]
+    hunting.real_result = STRUCK
+    hunting.run(12)
+    assert [name.partition("@")[0] for name in hunting.trials] == ["kill"]
+    assert not any(result.failures for result in hunting.counted)
+
+
 def test_a_hunt_that_ends_before_the_real_kill_does_not_pass(hunt):
     hunting = hunt(planned(("kill", "file-crash"), node_count=1))
     hunting.suspected = hunting.failing = [it.name for it in CRASHES]
