@@ -1,6 +1,7 @@
 """How a run starts on a crash image and checks the system, on hosts that are made up."""
 
 import tarfile
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -70,6 +71,7 @@ class Run:
         self.find_anomaly = self.state.experiment.script.find_anomaly = Mock(return_value=None)
         self.operations = crash_steps.RecoveryOperations.return_value
         self.operations.read.return_value = self.operations.write.return_value = None
+        self.operations.has_read = True
         self.clients = Mock(reset_history=Mock(return_value=()))
         self.steps = crash_steps.CrashSteps(
             run=self.state, replicas=Mock(), read_new_logs=lambda: ["a log"], pacer=clock
@@ -115,7 +117,7 @@ def test_a_system_is_killed_started_read_and_written_twice(run, patience_s, tmp_
     run.restore(patience_s, is_power_cut=True)
     assert run.daemons.held == {"n1"}
     assert run.daemons.ask_about_files.call_args.args[2]["folders"] == {"/data": "db"}
-    assert run.recover() == run.recover() == Recovery(is_screened=bool(patience_s))
+    assert run.recover() == run.recover() == Recovery(is_screened=bool(patience_s), has_read=True)
 
     assert run.daemons.started == ["n1", "n1"]
     assert run.operations.read.call_count == run.operations.write.call_count == 2
@@ -152,9 +154,9 @@ def test_what_the_workloads_setup_has_written_is_no_part_of_a_trials_history(run
 def test_a_daemon_that_exits_gets_one_more_start(run, patience_s, fate):
     run.daemons.fates["n1"] = [fate]
     run.operations.write.side_effect = lambda _example: run.clock.advance(0.5)
-    assert run.try_image(patience_s).trouble is None
+    assert "only at the second attempt" in run.try_image(patience_s).trouble.text
     assert run.recover().first_exit == "db on n1 exits: bad header"
-    marks = [ACTION_MARK, EXPECTED_EXIT_MARK, ACTION_MARK]
+    marks = [ACTION_MARK, EXPECTED_EXIT_MARK]
     assert run.daemons.marks["n1"] == ([] if patience_s else marks)
 
 
@@ -309,6 +311,8 @@ def test_troubles_are_alike_whatever_their_numbers_but_not_after_another_start(r
 
 def test_what_a_test_adds_is_judged_without_the_log_of_an_expected_exit(run):
     run.daemons.fates["n1"] = ["exits"]
+    specs = [replace(it, restarts=True) for it in run.daemons.get_specs("n1")]
+    run.daemons.get_specs = lambda _: specs
     run.try_image()
     run.find_anomaly.return_value = LOSS
     assert run.take(JudgeRecovery()).text == "1 is lost"
@@ -358,7 +362,7 @@ def test_an_archive_has_the_bytes_links_and_owners_of_an_image_but_no_set_user_i
 
     files = (
         describe("/data", "folder"),
-        describe("/data/log", size=6, digest="d"),
+        describe("/data/log", size=6, digest="d", xattrs=(("user.a", b"1"),), times_ns=(0, 10**9)),
         describe("/data/same", size=6, digest="d", same_as="/data/log"),
         describe("/data/to", "symlink", target="log"),
     )
@@ -371,5 +375,7 @@ def test_an_archive_has_the_bytes_links_and_owners_of_an_image_but_no_set_user_i
             ("data/to", tarfile.SYMTYPE, "log"),
         ]
         assert {(it.mode, it.uid, it.gid) for it in archive} == {(0o751, 7, 8)}
+        log = archive.getmember("data/log")
+        assert (log.mtime, log.pax_headers["SCHILY.xattr.user.a"]) == (1, "1")
         assert archive.extractfile("data/log").read() == b"a\0\0bc\0"
     assert (tmp_path / "image").stat().st_mode & 0o777 == 0o700

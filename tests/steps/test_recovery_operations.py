@@ -78,6 +78,7 @@ def test_new_clients_read_every_key_that_may_have_been_written_at_every_node():
     reads = {(node, it.f, it.key) for node, it in workers.sent}
     assert reads == {(node, "read", key) for node in ("n1", "n2") for key in "ab"}
     assert workers.renew_client.call_count == 2
+    assert operations.has_read
 
 
 @pytest.mark.parametrize(
@@ -112,6 +113,7 @@ def test_the_time_of_the_final_reads_begins_with_them(monkeypatch):
 def test_nothing_is_read_if_nothing_was_written():
     operations, workers = prepare("read a ok")
     assert (operations.read(lambda: False), workers.sent) == (None, [])
+    assert not operations.has_read
 
 
 def test_one_node_must_take_a_write_of_a_new_value_which_is_read_from_then_on():

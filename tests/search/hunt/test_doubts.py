@@ -279,6 +279,13 @@ def test_a_hunt_that_wants_faults_is_unknown_if_its_runs_planned_none(tmp_path):
     assert (found.exit_code, found.doubts) == (UNKNOWN, [NO_FAULTS])
 
 
+def test_a_hunt_is_unknown_if_its_chooser_has_held_a_failure_back(tmp_path, monkeypatch):
+    monkeypatch.setattr(Branches, "list_doubts", lambda _: ["an image has failed"])
+    found = Hunt(chooser=Branches(lambda _: PLAN), first_seed=1, store=tmp_path)
+    found.record_run(TrialResult(plan=PLAN, status=Status.VALID))
+    assert (found.exit_code, found.hunt_rules) == (UNKNOWN, [Rule.UNDECIDED_IMAGE])
+
+
 @pytest.mark.parametrize(("withdrawn", "is_open"), [("no-recovery", False), ("no-failover", True)])
 def test_an_outage_that_other_runs_have_proved_is_no_longer_in_doubt(withdrawn, is_open):
     hunt = failing_runs.hunted([failing_runs.run([], failing_runs.outage(5))])
