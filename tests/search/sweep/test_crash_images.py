@@ -99,6 +99,12 @@ def test_a_sync_does_not_cover_what_other_threads_do_meanwhile(sort):
     assert read_after(Crash.NAMES_LOST, *operations, sync(OLD, at_ns=6)).startswith(b"ab")
 
 
+def test_a_slow_sync_brings_back_nothing_that_was_cut_off_meanwhile():
+    cut = FileOperation("truncate", OLD, size=1, at_ns=3)
+    operations = (write(OLD, 0, b"abc", at_ns=1), cut, sync(OLD, began_ns=2, at_ns=4))
+    assert read_after(Crash.NAMES_LOST, *operations) == b"a"
+
+
 def test_a_slow_sync_takes_back_nothing_that_a_quicker_one_has_saved():
     quick = (write(OLD, 1, b"b", at_ns=3), replace(CREATE, at_ns=3), sync(OLD, at_ns=4))
     slow = (write(OLD, 2, b"c", at_ns=5), sync(OLD, began_ns=2, at_ns=6))

@@ -81,7 +81,11 @@ def test_an_image_has_folders_and_links_and_each_content_once():
 def test_an_image_has_the_attributes_and_times_of_the_end_of_its_history():
     label = FileOperation("attributes", 2, xattrs=(("user.a", b"1"),))
     writes = (replace(write(ns, b"same"), times=((2, 1, ns),)) for ns in (3000, 4000))
-    log = restore("kill@end", record(label, *writes)).images["n1"].files[1]
+    log = (
+        restore("kill@n1/sync/log/1", record(label, next(writes), sync(3500), *writes))
+        .images["n1"]
+        .files[1]
+    )
     assert (log.xattrs, log.times_ns) == (label.xattrs, (1, 4000))
 
 
