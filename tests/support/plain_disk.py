@@ -195,7 +195,11 @@ class PlainDisk:
         self.synced.set_data(file, data)
         seen = self.synced.files[file]
         pages = self.pages.setdefault(file, set())
-        has_new_layout = file in self.uncommitted_layout or len(data) > len(old) or saved - pages
+        has_new_layout = (
+            file in self.uncommitted_layout
+            or len(self.live.files[file].data) > len(old)
+            or saved - pages
+        )
         pages |= saved
         self.unsynced.get(file, set()).difference_update(saved)
         if is_data_only and seen.kind == "file" and not has_new_layout:

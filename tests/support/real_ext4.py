@@ -219,15 +219,20 @@ def compare_cut(folder: Path, name: str, record: FileRecord, crash: Crash) -> It
         yield "disturbed"
         return
 
-    plain = PlainDisk()
-    for operation in record.operations:
-        plain.apply(operation)
+    plain, unsynced, removed = PlainDisk(), {}, {}
+    for it in record.operations:
+        plain.apply(it)
+        # A power cut may undo the truncation that has removed a page.
+        earlier = unsynced.get(it.file, ()) if it.sort in ("truncate", "zero") else ()
+        removed.setdefault(it.file, set()).update({*earlier} - plain.unsynced[it.file])
+        unsynced[it.file] = {*plain.unsynced[it.file]}
     modelled = look_at(images.at(count, crash))
     names = (plain.synced if crash is Crash.DATA_LOST else plain.committed).names
     for path in sorted(modelled.keys() | after.keys()):
         file = names.get(path)
         live = plain.live.files[file].data if file else b""
-        outcome = compare_file(modelled.get(path), after.get(path), live, plain.unsynced.get(file))
+        pages = plain.unsynced.get(file, set()) | removed.get(file, set())
+        outcome = compare_file(modelled.get(path), after.get(path), live, pages)
         is_wrong = outcome == "different" or (name in EXACT and outcome != "equal")
         yield f"different: {name}, {crash}, {path}" if is_wrong else outcome
 

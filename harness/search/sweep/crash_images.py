@@ -291,6 +291,7 @@ class _Disk:
             operation.is_data_only
             and (inode and old and inode.kind == "file")
             and old.content.layout_changes == inode.content.layout_changes
+            and old.content.size == self.live.get_inode(operation.file).content.size
         ):
             self.committed = self.committed.with_content(operation.file, inode.content)
         elif max([self._last_sync, *(self._reshaped[file] for file in files)]) <= began < now - 1:
