@@ -9,7 +9,7 @@ from analysis.recovery import hurried_stores
 from sickly_store import SicklyStore
 
 from splitbrain.pytest_plugin.sweeping.witness import Witness
-from splitbrain.search.sweep.witness import Job
+from splitbrain.search.sweep.job import Job
 
 pytestmark = pytest.mark.thorough
 

@@ -7,9 +7,9 @@ from splitbrain.pytest_plugin.steps.attempt import Follower
 from splitbrain.pytest_plugin.steps.block import Block
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.search.sweep.daemon_endings import has_daemon_given_up
+from splitbrain.search.sweep.job import describe_error
 from splitbrain.search.sweep.judge import Failure, RunVerdict
 from splitbrain.search.sweep.kind import Hit
-from splitbrain.search.sweep.witness import describe_error
 
 __tracebackhide__ = True
 

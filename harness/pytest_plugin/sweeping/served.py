@@ -23,8 +23,8 @@ from _pytest.runner import runtestprotocol
 from splitbrain.pytest_plugin.page_notes import list_own_frames
 from splitbrain.pytest_plugin.runner import WITNESS
 from splitbrain.pytest_plugin.sweeping.witness import Witness
+from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.search.sweep.server import serve
-from splitbrain.search.sweep.witness import Job, Testimony
 
 __tracebackhide__ = True
 

@@ -28,6 +28,7 @@ from splitbrain.search.sweep.giving_up import (
     is_connection_error_of_program,
     is_error_of_killed_command,
 )
+from splitbrain.search.sweep.job import Job, Testimony, describe_error
 from splitbrain.search.sweep.judge import (
     Ending,
     Failure,
@@ -37,7 +38,6 @@ from splitbrain.search.sweep.judge import (
     wants_second_round,
 )
 from splitbrain.search.sweep.kind import Hit, Judge, Probe, Replacement
-from splitbrain.search.sweep.witness import Job, Testimony, describe_error
 
 __tracebackhide__ = True
 

@@ -14,7 +14,7 @@ In pytest's process:
 In the process of one run of the test:
 
     server.py      takes the job, and forks for it
-    witness.py     the job and its answer; `pytest_plugin/sweeping` follows the test in between
+    job.py         the job and its answer; `pytest_plugin/sweeping` follows the test in between
     judge.py       gives the try its outcome, from what was seen
     giving_up.py   tells the error that a fault has caused from all others; `daemon_endings.py`
                    does so for daemons

@@ -27,8 +27,8 @@ from splitbrain.search.sweep.crash_moments import Moment
 from splitbrain.search.sweep.file_points import DECLARE, POWER_CUTS, CrashAtPoint, FileSurvey
 from splitbrain.search.sweep.image_plans import STARTS
 from splitbrain.search.sweep.image_probes import call_check, get_calls, judge_recovery
+from splitbrain.search.sweep.job import describe_error
 from splitbrain.search.sweep.kind import Judge
-from splitbrain.search.sweep.witness import describe_error
 
 NODE_CRASH = "node-crash"
 ERRORS = {"io-error": "EIO", "disk-full": "ENOSPC"}

@@ -31,8 +31,8 @@ from splitbrain.core.verdict import Status, found_anomalies
 from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.search.sweep.file_points import Lines
 from splitbrain.search.sweep.image_plans import STARTS, prepare_script
+from splitbrain.search.sweep.job import describe_error
 from splitbrain.search.sweep.kind import Probe, Replacement
-from splitbrain.search.sweep.witness import describe_error
 
 FAILED_CHECK = "after-crash"
 """The symptom if the test's own function has raised."""

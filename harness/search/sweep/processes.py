@@ -25,8 +25,8 @@ from msgspec import structs
 
 from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.parallel.forking import ForkServer
+from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.search.sweep.server import JOB, OUTPUT, TESTIMONY
-from splitbrain.search.sweep.witness import Job, Testimony
 from splitbrain.util.masking import mask_bytes
 
 _LONGEST_RUN = 10

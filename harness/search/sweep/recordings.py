@@ -6,8 +6,8 @@ from pathlib import Path
 
 from splitbrain.core.errors import UsageError
 from splitbrain.engine.store.sweep_file import Outcome, Try
+from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.search.sweep.kind import PointKind, Probe, Recording
-from splitbrain.search.sweep.witness import Job, Testimony
 
 
 @dataclass(frozen=True, slots=True)

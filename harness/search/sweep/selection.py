@@ -65,10 +65,9 @@ class Selection:
         not_swept = [*survey.not_swept]
         chosen = {trial.name for trial in trials}
         left_out = [trial.fault for trial in survey.trials if trial.name not in chosen]
-        unnamed = {*left_out} - {pattern.partition("@")[0] for pattern in self.patterns}
-        if slow := [fault for fault in kind.slow_faults if fault in unnamed]:
-            not_swept.append(f"reruns with real faults, which are slow: select {','.join(slow)}")
-        if others := sum(fault not in slow for fault in left_out):
+        # That slow faults must be named is always true, and so only in the manual.
+        unnamed = {*kind.slow_faults} - {pattern.partition("@")[0] for pattern in self.patterns}
+        if others := sum(fault not in unnamed for fault in left_out):
             not_swept.append(f"{count_text(others, 'trial')} outside of the selection")
         for name in self.named_trials:
             fault, _, point_name = name.partition("@")

@@ -20,7 +20,7 @@ from typing import NoReturn
 from splitbrain.cluster.embedded.user_namespace import enter_as_root
 from splitbrain.parallel.clusters.preloaded import MODULES, MODULES_OF_TESTS, preload
 from splitbrain.parallel.forking import end_keeper, fork_child, fork_keepers, receive_call
-from splitbrain.search.sweep.witness import Job, Testimony
+from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.util.interruptions import interrupt_at_hangup
 from splitbrain.util.own_folder import OwnFolder
 from splitbrain.util.signals import note_interruptions

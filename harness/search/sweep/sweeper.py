@@ -30,6 +30,7 @@ from splitbrain.engine.store.sweep_file import (
     Try,
 )
 from splitbrain.search.sweep.earlier_sweeps import EarlierSweeps
+from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.search.sweep.kind import PointKind, Probe
 from splitbrain.search.sweep.lanes import Lanes
 from splitbrain.search.sweep.omissions import CHECKED, list_omissions
@@ -38,7 +39,6 @@ from splitbrain.search.sweep.recordings import Baseline, record_baseline
 from splitbrain.search.sweep.repeats import TrialQueue, add_up
 from splitbrain.search.sweep.selection import Selection
 from splitbrain.search.sweep.windows import list_findings
-from splitbrain.search.sweep.witness import Job, Testimony
 from splitbrain.util.masking import mask_struct
 from splitbrain.util.private_folder import hand_over
 

@@ -18,7 +18,7 @@ SESSION = """
 import os, signal, socket, sys, time
 from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.search.sweep import server
-from splitbrain.search.sweep.witness import Testimony
+from splitbrain.search.sweep.job import Testimony
 
 def perform(job, folder):
     if (pid := os.fork()) == 0:  # it keeps the line open

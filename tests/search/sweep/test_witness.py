@@ -10,8 +10,8 @@ from splitbrain.engine.store.sweep_file import Outcome
 from splitbrain.pytest_plugin.steps.attempt import Attempt
 from splitbrain.pytest_plugin.sweeping.served import _read_statement
 from splitbrain.pytest_plugin.sweeping.witness import Witness
+from splitbrain.search.sweep.job import Job
 from splitbrain.search.sweep.kind import Hit, Probe
-from splitbrain.search.sweep.witness import Job
 
 AT_TEST = Hit(breaks_test_connection=True, at_ns=1)
 AT_NODE = Hit(breaks_test_connection=False, at_ns=1, is_at_node=True)
