@@ -76,10 +76,8 @@ class KeptBlock:
         """Return whether an exception is the block's, and not one that the test has raised."""
         return error is self.block.raised_verdict and error is not self._left_with
 
-    def conclude(self) -> RunVerdict | None:
-        """Return what speaks against the run; None if it was not judged."""
-        if (run := self.run) is None:
-            return None
+    def conclude(self, run: RunResult) -> RunVerdict:
+        """Return what speaks against its `run`."""
         verdict = self.block.raised_verdict
         if verdict is None or self._is_forgiven:
             return RunVerdict(doubt=run.failure)

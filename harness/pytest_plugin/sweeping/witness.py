@@ -19,6 +19,7 @@ from typing import cast
 from msgspec import structs
 
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
+from splitbrain.core.run import RunResult
 from splitbrain.engine.store.sweep_file import Outcome, Try
 from splitbrain.pytest_plugin.steps.block import Block
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
@@ -264,38 +265,31 @@ class Witness:
 
     def testify(self) -> Testimony:
         """Judge the job, once the test is over and its cluster released."""
-        probe, run = self.job.probe, self._kept and self._kept.run
-        is_cut_short = isinstance(probe, Replacement) and not isinstance(
-            self._first_error, Replaced
-        )
-        if not isinstance(probe, Judge):
-            result = self._judge()
-        elif run is not None and not is_cut_short and self._refusal is None:
-            result = probe.judge(run)
-        else:
-            error = self._first_error
+        probe, kept, error = self.job.probe, self._kept, self._first_error
+        run = None if kept is None else kept.run
+        is_cut_short = isinstance(probe, Replacement) and not isinstance(error, Replaced)
+        if kept is None or run is None or is_cut_short or self._refusal is not None:
             text = "the test has started no cluster" if error is None else describe_error(error)
             result = Try(outcome=Outcome.UNKNOWN, text=text)
+        else:
+            result = probe.judge(run) if isinstance(probe, Judge) else self._judge(kept, run)
         if run is not None:
             result = structs.replace(result, run=str(Path(run.path).absolute()))
         return Testimony(
             result, self._recording, self._has_attempt, self._cluster_count, self._refusal
         )
 
-    def _judge(self) -> Try:
-        run = self._kept and self._kept.run
+    def _judge(self, kept: KeptBlock, run: RunResult) -> Try:
         hit = self._hit
         # A test that was interrupted within a step could not be asked for its hit.
-        if hit is None and run is not None and self.job.probe.has_struck(run):
+        if hit is None and self.job.probe.has_struck(run):
             hit = Hit(breaks_test_connection=False, at_ns=0, is_at_node=True)
-        first, second, *_ = (*(it.conclude() for it in self._rounds), None)
-        seen = Seen(hit=hit, first=first, second=second, run=self._kept and self._kept.conclude())
+        verdict = kept.conclude(run)
+        if run.failure is not None and verdict.anomaly is None:  # it may cause the test's errors
+            return Try(outcome=Outcome.UNKNOWN, text=run.failure)
 
-        if run is None or run.failure is not None:  # the test's errors may come from the harness
-            errors = (run and run.failure, self._first_error and describe_error(self._first_error))
-            if seen.run is None or seen.run.anomaly is None:
-                text = next(filter(None, errors), "the test has started no cluster")
-                return Try(outcome=Outcome.UNKNOWN, text=text)
+        first, second, *_ = (*(it.conclude() for it in self._rounds), None)
+        seen = Seen(hit=hit, first=first, second=second, run=verdict)
         if self.job.has_fault:
             return judge_trial(seen, can_pass_twice=self.job.runs_again)
         return judge_rounds(seen, has_two=self.job.runs_again)

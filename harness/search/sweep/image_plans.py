@@ -200,7 +200,10 @@ def _number_calls(steps: Iterable[ScriptStep]) -> Iterator[Call]:
 
 def _make_plan(survey: FileSurvey, restores: Iterable[RestoreImage]) -> Plan:
     plan = survey.plan
-    calls = (*_number_calls(step for it in restores for step in (it, *[Recover()] * STARTS)),)
+    steps: list[ScriptStep] = []
+    for restore in restores:
+        steps += [restore, *[Recover()] * STARTS]
+    calls = (*_number_calls(steps),)
     script = structs.replace(prepare_script(plan.script or Script(test=plan.test)), calls=calls)
     return replace(
         plan,

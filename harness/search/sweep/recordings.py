@@ -41,14 +41,15 @@ def record_baseline(
     *recorded, twice = run_jobs(
         [*recorders, replace(template, probe=Probe(), runs_again=may_give_up)]
     )
+    for testimony in recorded:
+        if testimony.refusal is not None:
+            raise UsageError(testimony.refusal)
     # If the harness fails with every recorder and not without one, another isolation will not help.
     if twice.result.outcome is not Outcome.UNKNOWN and all(
         it.result.outcome is Outcome.UNKNOWN for it in recorded
     ):
         raise UsageError(recorded[0].result.text.removeprefix("Failed: "))
     for testimony in recorded:
-        if testimony.refusal is not None:
-            raise UsageError(testimony.refusal)
         if testimony.result.outcome is not Outcome.SURVIVED:
             return testimony.result
 

@@ -302,7 +302,7 @@ class Sweeper:
         if self._is_abandoned():
             return Try(outcome=Outcome.NOT_TRIED)
         text = "it was hanging when the time was over; raise --splitbrain-sweep-for"
-        return Try(outcome=Outcome.UNKNOWN, text=text, output=result and result.output)
+        return Try(outcome=Outcome.UNKNOWN, text=text, output=result.output if result else None)
 
     def _check_names(self) -> str | None:
         """Warn of accepted trials with a secret in their name. Return a problem for chosen ones."""

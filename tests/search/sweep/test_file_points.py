@@ -219,7 +219,7 @@ def test_reruns_with_real_faults_must_be_named():
     ("selector", "notes"),
     [
         ("files,io-error", []),
-        ("files", ["reruns with real faults, which are slow: select io-error"]),
+        ("files", []),
         ("kill,io-error@a", ["1 trial outside of the selection"]),
         ("io-error", ["2 trials outside of the selection"]),
     ],

@@ -13,8 +13,8 @@ from splitbrain.core.verdict import Status
 from splitbrain.engine.findings.accepted import read_accepted
 from splitbrain.engine.report.sweep_text import describe_sweep
 from splitbrain.engine.store.sweep_file import Outcome, Point, Sweep, Trial, Try
+from splitbrain.search.sweep import job as sweep_job
 from splitbrain.search.sweep.files import Files
-from splitbrain.search.sweep.job import Job, Testimony
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.messages import Messages
 from splitbrain.search.sweep.omissions import list_omissions
@@ -209,21 +209,21 @@ def test_a_wrong_selector_is_refused(selector, error):
 
 def test_a_cluster_that_cannot_record_is_refused_at_once():
     def run_jobs(jobs):
-        refused = Testimony(Try(outcome=Outcome.UNKNOWN, text="Failed: no /dev/net/tun"))
-        return [Testimony(TRIES["s"]) if job.runs_again else refused for job in jobs]
+        refused = sweep_job.Testimony(Try(outcome=Outcome.UNKNOWN, text="Failed: no /dev/net/tun"))
+        return [sweep_job.Testimony(TRIES["s"]) if job.runs_again else refused for job in jobs]
 
     with pytest.raises(UsageError, match=r"^no /dev/net/tun"):
-        record_baseline([Messages()], Job(Probe(), patience_s=1), run_jobs)
+        record_baseline([Messages()], sweep_job.Job(Probe(), patience_s=1), run_jobs)
 
 
 def record_with(**fields):
     """Record a test whose runs all pass, and whose first has these fields in its testimony."""
 
     def run_jobs(jobs):
-        first, *others = (Testimony(TRIES["s"], number) for number in range(len(jobs)))
+        first, *others = (sweep_job.Testimony(TRIES["s"], number) for number in range(len(jobs)))
         return [replace(first, **fields), *others]
 
-    return record_baseline([Messages(), Files()], Job(Probe(), patience_s=1), run_jobs)
+    return record_baseline([Messages(), Files()], sweep_job.Job(Probe(), patience_s=1), run_jobs)
 
 
 def test_each_kind_gets_its_own_recordings_and_trials_get_a_fault():

@@ -14,8 +14,8 @@ from splitbrain.core.findings import Trigger
 from splitbrain.engine.findings.accepted import AcceptedFinding, read_accepted
 from splitbrain.engine.report.sweep_text import describe_sweep, explain_doubt, summarize_sweep
 from splitbrain.engine.store.sweep_file import Outcome, Point, Trial, Try, read_sweep
+from splitbrain.search.sweep import job as sweep_job
 from splitbrain.search.sweep import selection, sweeper
-from splitbrain.search.sweep.job import Testimony
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.processes import Isolation
 from splitbrain.util.masking import add_secrets
@@ -75,7 +75,7 @@ def sweep(tmp_path, monkeypatch):
     ):
         def make_processes(_session, isolation):
             def run(job, _folder, _is_stopped):
-                return Testimony(without_fault(job, isolation), recording="recorded")
+                return sweep_job.Testimony(without_fault(job, isolation), recording="recorded")
 
             return Mock(isolation=isolation, run=run)
 
