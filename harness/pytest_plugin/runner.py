@@ -89,8 +89,10 @@ class Runner:
     """pytest's id of the test."""
     unfinished: Unfinished[Block] = field(default_factory=Unfinished, repr=False, compare=False)
     """What the fixture has to report or stop after the test."""
-    starts: list[tuple[str, object]] = field(default_factory=list, repr=False, compare=False)
-    """For each call of `start`, where its nodes are, and its argument `system`."""
+    started_clusters: list[str] = field(default_factory=list, repr=False, compare=False)
+    """For each call of `start`, where its nodes are."""
+    started_systems: list[object] = field(default_factory=list, repr=False, compare=False)
+    """Likewise its argument `system`."""
 
     def __post_init__(self) -> None:
         follow_futures()
@@ -203,8 +205,8 @@ class Runner:
         )
         is_attached = self.is_attached or arguments.get("attach")
         cluster = str(arguments.get("cluster") or self.cluster)
-        place = "an attached system" if is_attached else cluster
-        self.starts.append((place, arguments.get("system")))
+        self.started_clusters.append("an attached system" if is_attached else cluster)
+        self.started_systems.append(arguments.get("system"))
 
         def make_block(runner: Runner, script: Script, more: Mapping[str, object]) -> Block:
             given = {**arguments, **more}

@@ -113,7 +113,7 @@ def test_runners_that_differ_only_in_what_they_have_done_are_equal(runner):
         config=object(),
         recording=Recording(warnings=["it"]),
         unfinished=Unfinished(),
-        starts=[("sim", None)],
+        started_clusters=["sim"],
     )
     assert (other, hash(other)) == (runner, hash(runner))
 
@@ -130,7 +130,7 @@ def test_start_passes_on_what_the_test_has_asked_for(runner):
     script = runner.start(stopped="n1", configure=print, after_crash=print, cluster="own")._script
     assert (script.stopped, script.changes) == (("n1",), None)
     assert runner.start(stopped=["n1", "n2"], attach=True)._script.stopped == ("n1", "n2")
-    assert [place for place, _ in runner.starts] == ["sim", "own", "an attached system"]
+    assert runner.started_clusters == ["sim", "own", "an attached system"]
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,7 @@ def _sweep(
     Raises: UsageError if it cannot be swept.
     """
     is_marked = item.get_closest_marker(names.MARK) is not None
-    if not any(runner.starts for runner in runners):
+    if not any(runner.started_clusters for runner in runners):
         if is_marked:
             raise UsageError("the test has started no cluster", advice="call splitbrain.start()")
         return [(names.NOT_SWEPT, "it calls no splitbrain.start()")] if runners else []
@@ -127,7 +127,8 @@ def _find_xfail_reason(report: pytest.TestReport) -> str | None:
 def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> SweepRequest:
     """Prepare the sweep of a test that has passed. Raises: UsageError if it cannot be swept."""
     config = item.config
-    cluster, system = next(start for runner in runners for start in runner.starts)
+    runner = next(it for it in runners if it.started_clusters)
+    cluster, system = runner.started_clusters[0], runner.started_systems[0]
     kind = "vagrant" if catalog.cluster_kind("vagrant").matches(cluster) else cluster
     if kind not in _ISOLATIONS:
         raise UsageError(f"a sweep needs embedded hosts or Vagrant, not {cluster}")

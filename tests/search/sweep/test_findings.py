@@ -14,6 +14,7 @@ from splitbrain.engine.findings.accepted import read_accepted
 from splitbrain.engine.report.sweep_text import describe_sweep
 from splitbrain.engine.store.sweep_file import Outcome, Point, Sweep, Trial, Try
 from splitbrain.search.sweep import job as sweep_job
+from splitbrain.search.sweep.earlier_sweeps import EarlierSweeps
 from splitbrain.search.sweep.files import Files
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.messages import Messages
@@ -242,3 +243,19 @@ def test_one_recording_that_has_not_passed_is_no_baseline():
     assert record_with(result=TRIES["u"]) == TRIES["u"]
     with pytest.raises(UsageError, match="no tracer"):
         record_with(refusal="no tracer")
+
+
+@pytest.mark.parametrize("text", ["an earlier text", "your new text"])
+def test_a_trial_whose_point_has_changed_goes_before_one_that_has_passed(text):
+    earlier = make_sweep("w/a s", "w/b s")
+    stored = msgspec.json.decode(msgspec.json.encode(earlier), type=Sweep)
+    first, second = earlier.points
+    points = [first, msgspec.structs.replace(second, text=text)]
+    assert EarlierSweeps([stored]).order(earlier.trials, points) == [1, 0]
+
+
+@pytest.mark.parametrize(("before", "now"), ["AA", "AB", "BA", "sA"])
+def test_a_finding_is_known_only_if_the_same_assertion_has_failed(before, now):
+    (finding,) = make_sweep(f"w/a {now}").findings
+    assert EarlierSweeps([make_sweep(f"w/a {before}")]).mark(finding).is_known is (before == now)
+    assert EarlierSweeps([]).mark(finding).is_known is None
