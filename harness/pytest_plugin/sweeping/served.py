@@ -39,10 +39,15 @@ def name_in_file(item: pytest.Item) -> str:
     return "::".join([*classes, item.name])
 
 
+def name_function(item: pytest.Item) -> str:
+    """Return a test's id without its file and parameters, which all its cases share."""
+    return name_in_file(item).partition("[")[0]
+
+
 def name_by_position(item: pytest.Item) -> str:
     """Return a name for a case whose id may change, as with a random parameter."""
     indices = item.callspec.indices if hasattr(item, "callspec") else {}
-    return f"{name_in_file(item).partition('[')[0]} {sorted(indices.items())}"
+    return f"{name_function(item)} {sorted(indices.items())}"
 
 
 def _read_statement(file: str, line: int) -> str:

@@ -34,7 +34,7 @@ from splitbrain.pytest_plugin.suite_attachment import get_attachment
 from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.pytest_plugin.sweeping import names
 from splitbrain.pytest_plugin.sweeping.progress import Progress
-from splitbrain.pytest_plugin.sweeping.served import name_by_position, name_in_file
+from splitbrain.pytest_plugin.sweeping.served import name_by_position, name_function, name_in_file
 from splitbrain.search.sweep.messages import Messages
 from splitbrain.search.sweep.processes import Isolation, Session
 from splitbrain.search.sweep.selection import ALL, Selection
@@ -113,7 +113,7 @@ def _sweep(
 
 def _is_named(item: pytest.Item) -> bool:
     """Return whether the command line names this test, and not only its file or class."""
-    function = name_in_file(item).partition("[")[0]
+    function = name_function(item)
     return any(it.partition("::")[2].partition("[")[0] == function for it in item.config.args)
 
 
@@ -230,7 +230,7 @@ def _make_command(item: pytest.Item, has_other_id: bool, trial: str) -> str:
     options = drop_unneeded_options(options)
 
     program = ["python", "-m", "pytest"] if _is_run_as_module(config) else ["pytest"]
-    name = name_in_file(item).partition("[")[0] if has_other_id else name_in_file(item)
+    name = name_function(item) if has_other_id else name_in_file(item)
     test = f"{os.path.relpath(item.path, config.invocation_params.dir)}::{name}"
     return " ".join(map(UNICODE.argument, [*program, test, f"{names.OPTION}={trial}", *options]))
 
