@@ -62,7 +62,10 @@ def is_connection_error(error: BaseException, *, has_reply_since: bool = False) 
 def _leads_to_connection(
     error: BaseException, *, trusts_hints: bool, wrappers: tuple[int, ...]
 ) -> bool:
-    """wrappers: the ids of the exceptions that have led to it, since a chain may be a circle."""
+    """Return whether the error is a failed connection, or was caused by one.
+
+    wrappers: the ids of the exceptions that have led to it, since a chain may be a circle.
+    """
     if isinstance(error, _MISTAKES) or not isinstance(error, Exception) or id(error) in wrappers:
         return False
     leads = partial(

@@ -46,7 +46,7 @@ _LEAST_PATIENCE_S = 120.0
 _PATIENCE_IN_PLAIN_RUNS = 5
 _LEAST_GRACE_S = 10.0
 _GRACE_IN_RECORDINGS = 3
-"""After the budget, a try may go on until it is older than this, and those seconds."""
+"""After the budget, a try may still reach the age of this many recordings plus _LEAST_GRACE_S."""
 _HOPELESS_TRIALS = 3
 _POLL_S = 0.1
 _TOO_LATE = "the time was over before the first trial; raise --splitbrain-sweep-for"
