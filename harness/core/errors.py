@@ -117,6 +117,8 @@ class StepError(HarnessError):
 
     has_daemon_exited: bool = False
     """Whether a healing has failed because a restarted daemon exited before it was ready."""
+    is_missed_fault: bool = False
+    """Whether an armed fault has waited for its trigger in vain."""
 
 
 class WaitTimeoutError(StepError, TimeoutError):

@@ -93,16 +93,18 @@ class Child:
         """Wait until the child has ended, a condition holds, or the time is up."""
         deadline_s = time.monotonic() + limit_s
         while self.status is None and not until() and time.monotonic() < deadline_s:
-            try:
-                report = self.line.recv(_REPORT.size)
-            except TimeoutError:
-                continue
-            # Without a report, the line is closed: there is no keeper, and the child has ended.
-            has_ended, number = _REPORT.unpack(report) if report else (True, "unknown")
-            if has_ended:
-                self.status = number
-            else:
-                self.pid = int(number)
+            with suppress(TimeoutError):
+                self.read_report()
+
+    def read_report(self) -> None:
+        """Take one report from the line. Raises: TimeoutError if none comes at once."""
+        report = self.line.recv(_REPORT.size)
+        # Without a report, the line is closed: there is no keeper, and the child has ended.
+        has_ended, number = _REPORT.unpack(report) if report else (True, "unknown")
+        if has_ended:
+            self.status = number
+        else:
+            self.pid = int(number)
 
     def stop(self, is_urgent: Callable[[], bool] = bool) -> None:
         """Hang up, and kill the child unless it ends in time."""

@@ -11,7 +11,7 @@ from splitbrain.engine.store.sweep_file import list_sweeps
 
 SUPPORT = Path(__file__).parent
 PRELUDE = """
-import asyncio, os, random, threading, time, unittest, uuid
+import asyncio, contextlib, os, random, threading, time, unittest, uuid
 import pytest
 from swept_shop import PORT, FragileShop, Shop, call, start_store
 

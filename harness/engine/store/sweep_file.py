@@ -81,6 +81,8 @@ class Try(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether one such failure is a finding, as a wrong value is. A timeout may be slowness."""
     was_overloaded: bool = False
     """Whether the machine was overloaded meanwhile."""
+    is_on_used_cluster: bool = False
+    """Whether the test had already run on its cluster. Such a failure alone is no finding."""
     remark: str = ""
     """Something else worth knowing, such as the exact crash."""
     is_final: bool = False

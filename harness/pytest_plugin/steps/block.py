@@ -215,6 +215,11 @@ class Block:
         return self._connection.call_count
 
     @property
+    def has_stopped_nodes(self) -> bool:
+        """Whether the test is to start some nodes itself."""
+        return bool(self._script.stopped)
+
+    @property
     def has_drivers(self) -> bool:
         """Whether a test has asked for the address of a node."""
         return bool(self._connection.addresses and self._connection.addresses.used_nodes)

@@ -100,8 +100,8 @@ class ArmedFault(ActiveFault):
         """Wait until it has fired. Raises: StepError if it does not; it is then disarmed."""
         try:
             self.proof = self._connection.take(AwaitFault(self.id, timeout_s)).value
-        except StepError:
-            self._is_healed = True
+        except StepError as error:
+            self._is_healed = error.is_missed_fault = True
             raise
         self._has_fired = True
         return ActiveFault(self.id, self.nodes, self.proof, self._connection, self._timeout_s)

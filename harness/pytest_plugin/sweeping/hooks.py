@@ -13,9 +13,11 @@ import pytest
 from splitbrain.core.errors import UsageError
 from splitbrain.pytest_plugin.repeats import SEED_FIXTURE
 from splitbrain.pytest_plugin.runner import Runner
+from splitbrain.pytest_plugin.shared_block import list_fixtures
 from splitbrain.pytest_plugin.suite_store import runs_tests
 from splitbrain.pytest_plugin.sweeping.names import (
     BUDGET_OPTION,
+    CLUSTERS_OPTION,
     JOBS_OPTION,
     MARK,
     NOT_SWEPT,
@@ -52,6 +54,13 @@ def add_options(group: pytest.OptionGroup) -> None:
         type=_parse_job_count,
         metavar="N",
         help="trials of a sweep that run side by side  [default: as the machine's load allows]",
+    )
+    group.addoption(
+        CLUSTERS_OPTION,
+        choices=("auto", "kept", "new"),
+        default="auto",
+        help="whether a trial may have the cluster of an earlier one: always (kept), never (new), "
+        "or if the test uses new keys  [default: auto]",
     )
 
 
@@ -127,7 +136,7 @@ class _SweepHooks:
         __tracebackhide__ = True
         result = yield
         if _RUNNERS in item.stash and (request := getattr(item, "_request", None)):
-            ours = (name for name in request.fixturenames if name.startswith("splitbrain"))
+            ours = (name for name in list_fixtures(item) if name.startswith("splitbrain"))
             values = map(request.getfixturevalue, ours)
             item.stash[_RUNNERS] += [value for value in values if isinstance(value, Runner)]
         return result

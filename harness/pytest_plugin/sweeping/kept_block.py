@@ -2,6 +2,7 @@
 
 from splitbrain.core.rules import Action, Rule
 from splitbrain.core.run import RunResult
+from splitbrain.core.script import STEP_LIMIT
 from splitbrain.core.verdict import Anomaly, Status, found_anomalies
 from splitbrain.pytest_plugin.steps.attempt import Follower
 from splitbrain.pytest_plugin.steps.block import Block
@@ -15,15 +16,17 @@ __tracebackhide__ = True
 
 
 class KeptBlock:
-    """The real block. has_fault: whether the sweep adds a fault to the test's own."""
+    """The real block, which may serve several tries."""
 
-    def __init__(self, block: Block, *, has_fault: bool) -> None:
+    def __init__(self, block: Block) -> None:
         self.block = block
         self.cluster: LiveCluster | None = None
         self.is_kept = False
         """Whether the test has left the block, and the cluster is still up."""
-        self._has_fault = has_fault
-        self._hit: Hit | None = None
+        self.has_doubts = False
+        """Whether the last try would be unknown, if the earlier ones were not in its run."""
+        self._has_fault = False
+        self._hit_nodes: set[str] = set()
         self._has_given_up = False
         self._left_with: BaseException | None = None
         self._is_forgiven = False
@@ -41,13 +44,33 @@ class KeptBlock:
     def enter(self, witness: Follower) -> LiveCluster:
         if self.cluster is None:
             self.cluster = self.block.__enter__()
-            self.block.admit(witness)
+        self.block.admit(witness)
         self.is_kept = False
         return self.cluster
 
+    def begin_try(self) -> None:
+        """Begin another part of the run, after `end_try`."""
+        self.block.begin_test("another try", self.block.line, is_used=True)
+
+    def end_try(self) -> str | None:
+        """Heal, and judge the try's part of the run. Return why no other try may follow, if so."""
+        if not self.is_kept:
+            return "the test needs the end of its cluster"
+        if self.block.has_stopped_nodes:
+            return "the test begins with stopped nodes"
+        if self.step_count > STEP_LIMIT / 2:
+            return "the test takes too many steps"
+        result = self.block.check_test(self.block.line, allows_stopped=False)
+        self.has_doubts = bool(result.doubts)
+        own_fault = "the test leaves a fault active" if result.healed else None
+        return result.suspicion or next(iter(result.doubts.values()), own_fault)
+
     def note_fault(self, hit: Hit | None, *, has_given_up: bool) -> None:
         """Learn what the sweep's fault has done, which the run's verdict must allow for."""
-        self._hit, self._has_given_up = hit, has_given_up
+        self._has_given_up = has_given_up
+        if hit is not None:
+            self._has_fault = True
+            self._hit_nodes.update(hit.nodes)
 
     def leave(self, error: BaseException | None, *, keeps: bool) -> bool:
         """Return True to suppress the test's exception. Raises: the verdict of the run."""
@@ -103,7 +126,7 @@ class KeptBlock:
 
     def _list_anomalies(self, run: RunResult) -> list[Anomaly]:
         """Return those of the run, except the crashes with which daemons have given up cleanly."""
-        nodes = () if self._hit is None else self._hit.nodes
+        nodes = [*self._hit_nodes]
         return [
             anomaly
             for _, anomaly in found_anomalies(run.verdicts)

@@ -3,6 +3,7 @@
 OPTION = "--splitbrain-sweep"
 BUDGET_OPTION = "--splitbrain-sweep-for"
 JOBS_OPTION = "--splitbrain-sweep-jobs"
+CLUSTERS_OPTION = "--splitbrain-sweep-clusters"
 MARK = "splitbrain_sweep"
 OWN_CODE = "own"
 """The option without a value: all messages, and the files of all but the included systems."""

@@ -11,7 +11,7 @@ import threading
 import time
 import traceback
 from collections.abc import Generator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
@@ -20,6 +20,7 @@ import msgspec
 import pytest
 from _pytest.runner import runtestprotocol
 
+from splitbrain.engine.controller.background import repeating
 from splitbrain.pytest_plugin.page_notes import list_own_frames
 from splitbrain.pytest_plugin.runner import WITNESS
 from splitbrain.pytest_plugin.sweeping.witness import Witness
@@ -63,6 +64,26 @@ def _read_statement(file: str, line: int) -> str:
     return ""
 
 
+def _noticing_hang(witness: Witness) -> AbstractContextManager[None]:
+    """Return a context that raises `Timeout` if the test takes no step for too long."""
+    patience_s = witness.job.patience_s
+    step_count, since_s = witness.step_count, time.monotonic()
+
+    def interrupt(*_signal: object) -> NoReturn:
+        raise Timeout(f"the test hung for {patience_s:.0f} s")
+
+    def look() -> None:
+        nonlocal step_count, since_s
+        if witness.step_count != step_count:
+            step_count, since_s = witness.step_count, time.monotonic()
+        elif time.monotonic() - since_s > patience_s:
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+            since_s = time.monotonic()
+
+    signal.signal(signal.SIGUSR1, interrupt)
+    return repeating(look, 1, name="notice a hang")
+
+
 class ServedTest:
     """The pytest plug-in. description: the value of `SERVED_TEST`."""
 
@@ -93,48 +114,46 @@ class ServedTest:
         if not hasattr(self, "_item"):
             print(f"{self._name} was not collected again", flush=True)
             os._exit(1)
-        serve(self._calls, self._perform, forks=self._forks)
+        serve(self._calls, self, forks=self._forks)
 
-    def _perform(self, job: Job, folder: Path) -> Testimony:
+    def perform(self, job: Job | None, folder: Path) -> Testimony:
+        """Perform a job. None asks for the end of the kept cluster, and the verdict of its run."""
         config = self._config
-        witness = self._witness = Witness(job)
-        config.stash[WITNESS] = witness
+        if job is None:
+            self._release()
+            return self._witness.testify()
+        used = self._witness.kept if hasattr(self, "_witness") else None
+        witness = config.stash[WITNESS] = self._witness = Witness(job, used)
         config.option.splitbrain_store = str(folder)
-        temporary = Path(tempfile.mkdtemp(prefix="sweep-")).resolve()
-        # pytest would empty the directory of the session that is sweeping.
-        config._tmp_path_factory._basetemp = temporary  # type: ignore[attr-defined]  # noqa: SLF001
-        self._watch_for_hang(job.patience_s)
-        try:
+        if used is None:
+            self._temporary = Path(tempfile.mkdtemp(prefix="sweep-")).resolve()
+            # pytest would empty the directory of the session that is sweeping.
+            config._tmp_path_factory._basetemp = self._temporary  # type: ignore[attr-defined]  # noqa: SLF001
+        with _noticing_hang(witness):
+            if used is not None:
+                used.begin_try()
             config.hook.pytest_runtest_protocol(item=self._item, nextitem=None)
             if witness.begin_second_round():
                 print("\n--- the test again, on the same cluster ---", flush=True)
                 config.hook.pytest_runtest_protocol(item=self._item, nextitem=None)
-            try:
-                witness.release()
-            except (Exception, pytest.fail.Exception) as error:  # noqa: BLE001 - the run's verdict
-                traceback.print_exc()
-                witness.note_error(error, is_late=True)
-            return replace(witness.testify(), has_other_id=name_in_file(self._item) != self._name)
-        finally:
-            witness.stop()
-            shutil.rmtree(temporary, ignore_errors=True)
+            if (testimony := witness.keep()) is None:
+                self._release()
+                testimony = witness.testify()
+        return replace(testimony, has_other_id=name_in_file(self._item) != self._name)
 
-    def _watch_for_hang(self, patience_s: float) -> None:
-        def interrupt(*_signal: object) -> NoReturn:
-            raise Timeout(f"the test hung for {patience_s:.0f} s")
+    def _release(self) -> None:
+        try:
+            self._witness.release()
+        except (Exception, pytest.fail.Exception) as error:  # noqa: BLE001 - the run's verdict
+            traceback.print_exc()
+            self._witness.note_error(error, is_late=True)
 
-        def watch() -> None:
-            step_count, since_s = 0, time.monotonic()
-            while True:
-                time.sleep(1)
-                if self._witness.step_count != step_count:
-                    step_count, since_s = self._witness.step_count, time.monotonic()
-                elif time.monotonic() - since_s > patience_s:
-                    signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
-                    since_s = time.monotonic()
-
-        signal.signal(signal.SIGUSR1, interrupt)
-        threading.Thread(target=watch, name="notice a hang", daemon=True).start()
+    def stop(self) -> None:
+        """End the cluster without judging it, if it is still up."""
+        if hasattr(self, "_temporary"):
+            if self._witness.kept is not None:
+                self._witness.kept.stop()
+            shutil.rmtree(self._temporary, ignore_errors=True)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> bool:

@@ -37,6 +37,7 @@ from splitbrain.pytest_plugin.sweeping.progress import Progress
 from splitbrain.pytest_plugin.sweeping.served import name_by_position, name_function, name_in_file
 from splitbrain.search.sweep.messages import Messages
 from splitbrain.search.sweep.processes import Isolation, Session
+from splitbrain.search.sweep.reuse import Reuse
 from splitbrain.search.sweep.selection import ALL, Selection
 from splitbrain.search.sweep.sweeper import Sweeper, SweepRequest
 from splitbrain.util.masking import mask_text
@@ -172,6 +173,7 @@ def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> S
         not_swept=not_swept,
         budget_s=config.getoption(names.BUDGET_OPTION),
         job_count=config.getoption(names.JOBS_OPTION),
+        reuse=Reuse(config.getoption(names.CLUSTERS_OPTION)),
     )
 
 

@@ -6,7 +6,8 @@ starts and ends its cluster itself, in its function or in any fixture.
 The method: the test gets a stand-in for the block of its first cluster. If a second *round* may
 follow, leaving the stand-in keeps the cluster. The test then runs again with all its fixtures, and
 gets that cluster from `start`. The real block is left at the very end, or as soon as the test asks
-for the run's result or for another cluster.
+for the run's result or for another cluster. In the same way the cluster passes on to the witness of
+the next try, if this one is to keep it.
 """
 
 import time
@@ -20,7 +21,7 @@ from msgspec import structs
 
 from splitbrain.core.errors import StepError, UsageError, WaitTimeoutError
 from splitbrain.core.run import RunResult
-from splitbrain.engine.store.sweep_file import Outcome, Try
+from splitbrain.engine.store.sweep_file import PASSED, Outcome, Try
 from splitbrain.pytest_plugin.steps.block import Block
 from splitbrain.pytest_plugin.steps.cluster import LiveCluster
 from splitbrain.pytest_plugin.sweeping.kept_block import KeptBlock
@@ -33,6 +34,7 @@ from splitbrain.search.sweep.job import Job, Testimony, describe_error
 from splitbrain.search.sweep.judge import (
     Ending,
     Failure,
+    RunVerdict,
     Seen,
     judge_rounds,
     judge_trial,
@@ -43,6 +45,11 @@ from splitbrain.search.sweep.kind import Hit, Judge, Probe, Replacement
 __tracebackhide__ = True
 
 _LONG_WAIT_S = 5.0
+_SKIPPED_ASSERTIONS = (
+    "the broken connection has skipped the assertions after attempt(): {}; "
+    "connect anew after the block"
+)
+_MISSED_FAULT = "after the sweep's fault, that of the test has missed: {}; sweep it without that"
 
 
 class Replaced(BaseException):
@@ -59,6 +66,7 @@ class _Probing(Enum):
 class _Round:
     """One run of the test function, with its fixtures."""
 
+    cluster_count: int = 0
     is_calling: bool = False
     was_called: bool = False
     has_left_attempt: bool = False
@@ -69,17 +77,17 @@ class _Round:
 
     def conclude(self) -> Ending | Failure | None:
         if self.failures:  # in a subtest, the fault's error may precede a wrong value
-            return min(self.failures, key=lambda failure: failure.is_from_fault)
+            return min(self.failures, key=lambda failure: bool(failure.doubt))
         return self.ending if self.was_called and not self.is_cut_short else None
 
 
 class Witness:
-    """Is told what the test does."""
+    """Is told what the test does in one try. used: the cluster of the try before, if it is up."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: Job, used: KeptBlock | None = None) -> None:
         self.job = job
-        self._kept: KeptBlock | None = None
-        self._cluster_count = 0
+        self.kept = used
+        self._is_on_used_cluster = used is not None
         self._rounds = [_Round()]
         self._probing = _Probing.WAITING
         self._probe_ended_ns = 0
@@ -87,11 +95,12 @@ class Witness:
         self._hit: Hit | None = None
         self._refusal: str | None = None
         self._recording: object = None
+        self._why_not_kept: str | None = None
         self._first_error: BaseException | None = None
 
     @property
     def step_count(self) -> int:
-        return 0 if self._kept is None else self._kept.step_count
+        return 0 if self.kept is None else self.kept.step_count
 
     @property
     def _is_second_round(self) -> bool:
@@ -103,14 +112,13 @@ class Witness:
         self, make_own: Callable[[], Block], make_swept: Callable[[Probe], Block]
     ) -> Block:
         """Return what `start` gives the test: a stand-in for its first cluster."""
-        if self._kept is None:
-            self._cluster_count = 1
-            self._kept = KeptBlock(make_swept(self.job.probe), has_fault=self.job.has_fault)
-        elif not (self._kept.is_kept and self._is_second_round):
-            self._cluster_count += 1
+        self._rounds[-1].cluster_count += 1
+        if self.kept is None:
+            self.kept = KeptBlock(make_swept(self.job.probe))
+        elif self._rounds[-1].cluster_count > 1:
             self.release()
             return make_own()
-        return cast("Block", _StandIn(self, self._kept))
+        return cast("Block", _StandIn(self, self.kept))
 
     def enter(self, kept: KeptBlock) -> LiveCluster:
         cluster = kept.enter(self)
@@ -124,19 +132,13 @@ class Witness:
         has_passed = error is None or self._is_from_fault(error)
         may_go_on = has_passed and (self._hit is not None or not self.job.has_fault)
         kept.note_fault(self._hit, has_given_up=self._rounds[0].ending is not Ending.PASSED)
-        return kept.leave(
-            error, keeps=may_go_on and self.job.runs_again and not self._is_second_round
-        )
+        is_wanted = self.job.keeps or (self.job.runs_again and not self._is_second_round)
+        return kept.leave(error, keeps=may_go_on and is_wanted)
 
     def release(self) -> None:
         """Leave the real block, if its cluster was kept. Raises: what the block does."""
-        if self._kept is not None:
-            self._kept.release()
-
-    def stop(self) -> None:
-        """End the cluster without judging it, if it is still up."""
-        if self._kept is not None:
-            self._kept.stop()
+        if self.kept is not None:
+            self.kept.release()
 
     # The probe.
 
@@ -172,7 +174,7 @@ class Witness:
         return error is not None
 
     def _begin_if_due(self) -> None:
-        probe, kept = self.job.probe, self._kept
+        probe, kept = self.job.probe, self.kept
         is_replaced = isinstance(probe, Replacement)
         is_due = is_replaced or self._has_attempt or not self.job.has_attempt
         is_waiting = self._probing is _Probing.WAITING and self._rounds[-1].is_calling
@@ -200,8 +202,8 @@ class Witness:
 
     def _get_probed_cluster(self) -> LiveCluster | None:
         """Return the cluster if the probe is active, and can still ask it."""
-        if self._probing is _Probing.ACTIVE and self._kept and self._kept.block.takes_steps:
-            return self._kept.cluster
+        if self._probing is _Probing.ACTIVE and self.kept and self.kept.block.takes_steps:
+            return self.kept.cluster
         return None
 
     # How the test ends.
@@ -228,7 +230,7 @@ class Witness:
             self._hit = self.job.probe.find_hit(cluster)
 
         is_from_fault = self._is_from_fault(error)
-        if self._kept is not None and self._kept.is_verdict(error):
+        if self.kept is not None and self.kept.is_verdict(error):
             current.is_cut_short = True
         elif is_from_fault and is_late:
             current.ending = Ending.RECOVERED if current.ending is Ending.PASSED else current.ending
@@ -237,7 +239,11 @@ class Witness:
         else:
             symptom, text = self._describe_error(error)
             failure = Failure(symptom=symptom, text=text, line=line, statement=statement)
-            current.failures.append(replace(failure, is_from_fault=is_from_fault))
+            if is_from_fault:
+                failure = replace(failure, doubt=_SKIPPED_ASSERTIONS.format(text))
+            elif isinstance(error, StepError) and error.is_missed_fault and self._hit is not None:
+                failure = replace(failure, doubt=_MISSED_FAULT.format(text))
+            current.failures.append(failure)
 
     def _describe_error(self, error: BaseException) -> tuple[str, str]:
         """Return the symptom and the text."""
@@ -259,13 +265,24 @@ class Witness:
     def begin_second_round(self) -> bool:
         """Return whether the test must now run again."""
         seen = Seen(hit=self._hit, first=self._rounds[0].conclude())
-        if self._kept is not None and self._kept.is_kept and wants_second_round(seen):
+        is_kept = self.kept is not None and self.kept.is_kept
+        if is_kept and self.job.runs_again and wants_second_round(seen):
             self._rounds.append(_Round())
         return self._is_second_round
 
+    def keep(self) -> Testimony | None:
+        """Judge a try that has passed by a checkpoint. Return None if its cluster must end."""
+        if not self.job.keeps or self.kept is None or self._refusal is not None:
+            return None
+        result = self._judge_rounds(self._hit, RunVerdict())
+        if result.outcome not in PASSED:
+            return None
+        self._why_not_kept = self.kept.end_try()
+        return None if self._why_not_kept else replace(self._add_notes(result), is_kept=True)
+
     def testify(self) -> Testimony:
         """Judge the job, once the test is over and its cluster released."""
-        probe, kept, error = self.job.probe, self._kept, self._first_error
+        probe, kept, error = self.job.probe, self.kept, self._first_error
         run = None if kept is None else kept.run
         is_cut_short = isinstance(probe, Replacement) and not isinstance(error, Replaced)
         if kept is None or run is None or is_cut_short or self._refusal is not None:
@@ -275,8 +292,16 @@ class Witness:
             result = probe.judge(run) if isinstance(probe, Judge) else self._judge(kept, run)
         if run is not None:
             result = structs.replace(result, run=str(Path(run.path).absolute()))
+        return self._add_notes(result)
+
+    def _add_notes(self, result: Try) -> Testimony:
         return Testimony(
-            result, self._recording, self._has_attempt, self._cluster_count, self._refusal
+            result,
+            self._recording,
+            self._has_attempt,
+            self._rounds[0].cluster_count,
+            self._refusal,
+            why_not_kept=self._why_not_kept or "",
         )
 
     def _judge(self, kept: KeptBlock, run: RunResult) -> Try:
@@ -287,11 +312,19 @@ class Witness:
         verdict = kept.conclude(run)
         if run.failure is not None and verdict.anomaly is None:  # it may cause the test's errors
             return Try(outcome=Outcome.UNKNOWN, text=run.failure)
+        if self._is_on_used_cluster and kept.has_doubts:
+            verdict = replace(verdict, doubt=verdict.doubt or self._why_not_kept)
+        return self._judge_rounds(hit, verdict)
 
+    def _judge_rounds(self, hit: Hit | None, verdict: RunVerdict) -> Try:
         first, second, *_ = (*(it.conclude() for it in self._rounds), None)
         seen = Seen(hit=hit, first=first, second=second, run=verdict)
         if self.job.has_fault:
-            return judge_trial(seen, can_pass_twice=self.job.runs_again)
+            return judge_trial(
+                seen,
+                can_pass_twice=self.job.runs_again,
+                is_on_used_cluster=self._is_on_used_cluster,
+            )
         return judge_rounds(seen, has_two=self.job.runs_again)
 
 

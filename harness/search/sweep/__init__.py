@@ -5,15 +5,16 @@ In pytest's process:
     sweeper.py     the whole sweep: records the test, performs the trials, and stores the result
     kind.py        what a kind of point must offer; `messages.py` and `files.py` are two
     selection.py   which trials the user has asked for
-    lanes.py       how many tries run side by side
-    processes.py   gives each run of the test a process
+    tries.py       runs the test, within the budget; `lanes.py` says how many side by side
+    processes.py   gives each cluster of the test a process
+    clusters.py    keeps both for the next try; `reuse.py` and `leftovers.py` say for which
     repeats.py     how often a trial is tried, and what its tries add up to
     windows.py     joins failed trials to findings; `omissions.py` those that were not checked
     earlier_sweeps.py  which trials come first, and which findings are new
 
-In the process of one run of the test:
+In the process of one cluster:
 
-    server.py      takes the job, and forks for it
+    server.py      forks, and takes jobs
     job.py         the job and its answer; `pytest_plugin/sweeping` follows the test in between
     judge.py       gives the try its outcome, from what was seen
     giving_up.py   tells the error that a fault has caused from all others; `daemon_endings.py`

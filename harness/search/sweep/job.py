@@ -7,10 +7,12 @@ from splitbrain.engine.store.sweep_file import Try
 from splitbrain.search.sweep.kind import Probe
 from splitbrain.user_code.tracebacks import brief_error_text
 
+LEAST_PATIENCE_S = 120.0
+
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What one process does with the test."""
+    """What a process does with the test, in one try."""
 
     probe: Probe
     patience_s: float
@@ -20,6 +22,8 @@ class Job:
     """Whether a second round follows: without a fault always, and else if the judge needs it."""
     has_attempt: bool = False
     """Whether the test is known to have an `attempt` block."""
+    keeps: bool = False
+    """Whether the process and its cluster stay for another job, if this one passes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +39,10 @@ class Testimony:
     """Why the probe cannot work on this cluster."""
     has_other_id: bool = False
     """Whether the test has another id in each session, as with a random parameter."""
+    is_kept: bool = False
+    """Whether its process and its cluster wait for another job."""
+    why_not_kept: str = ""
+    """For a job that has passed, and was to keep them."""
 
 
 def describe_error(error: BaseException) -> str:

@@ -45,8 +45,8 @@ class Failure:
     text: str
     line: str = ""
     statement: str = ""
-    is_from_fault: bool = False
-    """Whether it is the fault's own error, which the test has met after its `attempt` block."""
+    doubt: str = ""
+    """Why it proves nothing, and what to do: the sweep's fault has kept the test from its work."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,12 +75,15 @@ def wants_second_round(seen: Seen) -> bool:
     return seen.first is not Ending.PASSED or seen.hit is None or seen.hit.is_at_node
 
 
-def judge_trial(seen: Seen, *, can_pass_twice: bool) -> Try:
+def judge_trial(seen: Seen, *, can_pass_twice: bool, is_on_used_cluster: bool = False) -> Try:
     """Return the result of a try with a fault."""
     if seen.hit is None:
         if (failure := _find_failure(seen)) is None:
             return Try(outcome=Outcome.NOT_REACHED)
-        return _doubt(f"it has failed before its fault: {failure.text}", line=failure.line)
+        text = f"it has failed before its fault: {failure.text}"
+        if is_on_used_cluster:  # the fault of an earlier trial may be the cause
+            return structs.replace(_report(failure), text=text)
+        return _doubt(text, line=failure.line)
 
     if isinstance(seen.second, Failure) and _find_failure(seen) is seen.second:
         was = "passed" if seen.first is Ending.PASSED else "gave up"
@@ -116,9 +119,8 @@ def _find_failure(seen: Seen) -> Failure | None:
 
 
 def _report(failure: Failure) -> Try:
-    if failure.is_from_fault:
-        why = f"the broken connection has skipped the assertions after attempt(): {failure.text}"
-        return _doubt(f"{why}; connect anew after the block", line=failure.line, is_final=True)
+    if failure.doubt:
+        return _doubt(failure.doubt, line=failure.line, is_final=True)
     return Try(
         outcome=Outcome.FAILED,
         symptom=failure.symptom,

@@ -88,6 +88,8 @@ class Recording:
     """What `Probe.end` has returned."""
     run: Path
     """The directory of the stored run, which stays until the sweep ends."""
+    is_on_used_cluster: bool = False
+    """Whether the test had already run on that cluster. Only the last recording may be so."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +104,9 @@ class Survey:
     gaps: Mapping[str, str] = field(default_factory=dict)
     """What the record has missed of the test itself, so that the sweep cannot be valid. Each is
     one line that says what to do, under a name that stays the same, such as "n1/io_uring"."""
+    leftover_readers: Mapping[str, str] = field(default_factory=dict)
+    """For each point that also comes on a used cluster, why its trials may read what earlier ones
+    have left there. It is empty text if they cannot."""
 
 
 class Bench(Protocol):
@@ -115,7 +120,7 @@ class Bench(Protocol):
         """Return whether the try should end at once, as after Ctrl-C."""
 
     def run_test(self, probe: Probe) -> Try:
-        """Run the test in a new process and on a new cluster, and judge how it ends."""
+        """Run the test in another process, on a new or a kept cluster, and judge how it ends."""
 
     def open_another(self) -> Bench:
         """Return a bench that outlasts this try. The caller deletes its folder."""
@@ -136,7 +141,8 @@ class PointKind(Protocol):
     recording_count: int
     """How many runs without a fault it needs."""
     lets_tests_give_up: bool
-    """Whether a test that gives up after its faults must then pass on the same cluster."""
+    """Whether a test that gives up after its faults must then pass on the same cluster. Such a
+    kind also keeps clusters from one trial to the next."""
 
     def make_recorder(self) -> Probe:
         """Return the probe for a run without a fault."""

@@ -15,6 +15,7 @@ from splitbrain.core.script import Script
 from splitbrain.core.tcp_messages import Pattern, Shape
 from splitbrain.engine.store.sweep_file import Point, Trial, Try
 from splitbrain.search.sweep.kind import Bench, Hit, Probe, Recording, Survey
+from splitbrain.search.sweep.leftovers import find_leftover_readers
 
 _CLIENTS = "clients"
 _REPLY = "#reply"
@@ -121,6 +122,7 @@ class Messages:
 
     def survey(self, recordings: Sequence[Recording]) -> Survey:
         values = [it.value or tcp_messages.Recording() for it in recordings]
+        on_used = values.pop() if recordings[-1].is_on_used_cluster else None
         found = find_points(values)
         points = [self._convert(point) for point in found.points]
         trials = [
@@ -131,7 +133,9 @@ class Messages:
             if shape in original.shapes and original.is_handshake == is_handshake
         ]
         gaps = {name: text for value in values for name, text in value.gaps.items()}
-        return Survey(points, trials, found.notes, gaps)
+        readers = find_leftover_readers(found.points, values, on_used) if on_used else ()
+        by_name = {self._convert(point).name: reader for point, reader in readers}
+        return Survey(points, trials, found.notes, gaps, by_name)
 
     def describe_point(self, fault: str, name: str) -> Point:
         pattern = Pattern.parse(name)
@@ -142,7 +146,7 @@ class Messages:
         return bench.run_test(_Striker(trial.fault, trial.point.removesuffix(_REPLY)))
 
     def close(self) -> None:
-        """Do nothing: each try has its own cluster."""
+        """Do nothing: the sweep itself keeps the clusters."""
 
     def _convert(self, found: tcp_messages.Point) -> Point:
         message = found.message

@@ -14,6 +14,7 @@ from splitbrain.search.sweep.windows import name_finding
 
 CHECKED = (*PASSED, Outcome.FAILED)
 _GAP = "gap"
+_ONLY_ON_USED = "only on a cluster that earlier trials had used"
 _TEXTS = {
     Outcome.NOT_REACHED: "the point did not come again; make the test do the same each time",
     Outcome.SKIPPED: "the system hangs at the points before and after; mend that first",
@@ -53,7 +54,8 @@ def _explain(trial: Trial) -> Try:
     if trial.outcome in _TEXTS:
         return Try(outcome=trial.outcome, text=_TEXTS[trial.outcome])
     if trial.outcome is Outcome.FLAKY:
-        first = trial.failures[0]
-        text = f"failed {trial.rate}, which a slow machine may explain: {first.text}"
+        first = min(trial.failures, key=lambda it: it.is_on_used_cluster)
+        why = _ONLY_ON_USED if first.is_on_used_cluster else "which a slow machine may explain"
+        text = f"failed {trial.rate}, {why}: {first.text}"
         return Try(outcome=trial.outcome, text=text, line=first.line, output=first.output)
     return next(it for it in trial.tries if it.outcome is Outcome.UNKNOWN)

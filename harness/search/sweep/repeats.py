@@ -2,7 +2,8 @@
 
 A failure is repeated, to learn its rate. A wrong value counts even if it comes only once. A timeout
 that some tries do not have is either a race in the system or a slow machine. It counts if it comes
-twice while the machine has room, and is otherwise flaky, which is no pass.
+twice while the machine has room, and is otherwise flaky, which is no pass. So is a failure that
+only a used cluster has, since its cause may be left over from another trial.
 """
 
 from collections import Counter, deque
@@ -65,10 +66,11 @@ def add_up(tries: Sequence[Try]) -> Outcome:
     """Return the outcome of a trial."""
     judged = [it for it in tries if it.outcome not in _MISSES]
     if failures := [it for it in judged if it.outcome is Outcome.FAILED]:
-        is_proved = (
+        on_new = [it for it in failures if not it.is_on_used_cluster]
+        is_proved = on_new and (
             len(failures) == len(judged)
-            or any(it.is_certain for it in failures)
-            or sum(not it.was_overloaded for it in failures) > 1
+            or any(it.is_certain for it in on_new)
+            or sum(not it.was_overloaded for it in on_new) > 1
         )
         return Outcome.FAILED if is_proved else Outcome.FLAKY
     if judged:

@@ -1,7 +1,7 @@
 """Reads the value of `--splitbrain-sweep`, which selects kinds, faults or single trials."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from splitbrain.core.errors import UsageError
 from splitbrain.core.names import did_you_mean
@@ -76,4 +76,4 @@ class Selection:
                 if all(known.name != point.name for known in points):
                     points.append(point)
                 trials.append(Trial(fault=fault, point=point.name))
-        return Survey(points, trials, not_swept, survey.gaps)
+        return replace(survey, points=points, trials=trials, not_swept=not_swept)

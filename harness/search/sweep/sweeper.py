@@ -2,15 +2,13 @@
 
 import itertools
 import math
-import shutil
-import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import wait
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -29,28 +27,28 @@ from splitbrain.engine.store.sweep_file import (
     Trial,
     Try,
 )
+from splitbrain.search.sweep.clusters import Clusters
 from splitbrain.search.sweep.earlier_sweeps import EarlierSweeps
-from splitbrain.search.sweep.job import Job, Testimony
-from splitbrain.search.sweep.kind import PointKind, Probe
+from splitbrain.search.sweep.job import LEAST_PATIENCE_S, Job
+from splitbrain.search.sweep.kind import PointKind, Probe, Survey
 from splitbrain.search.sweep.lanes import Lanes
 from splitbrain.search.sweep.omissions import CHECKED, list_omissions
 from splitbrain.search.sweep.processes import Isolation, Processes, Session
 from splitbrain.search.sweep.recordings import Baseline, record_baseline
 from splitbrain.search.sweep.repeats import TrialQueue, add_up
+from splitbrain.search.sweep.reuse import Reuse, choose_reusing, describe_cost
 from splitbrain.search.sweep.selection import Selection
+from splitbrain.search.sweep.tries import RECORDINGS, Tries
 from splitbrain.search.sweep.windows import list_findings
 from splitbrain.util.masking import mask_struct
 from splitbrain.util.private_folder import hand_over
 
-_LEAST_PATIENCE_S = 120.0
 _PATIENCE_IN_PLAIN_RUNS = 5
-_LEAST_GRACE_S = 10.0
-_GRACE_IN_RECORDINGS = 3
-"""After the budget, a try may still reach the age of this many recordings plus _LEAST_GRACE_S."""
 _HOPELESS_TRIALS = 3
 _POLL_S = 0.1
 _TOO_LATE = "the time was over before the first trial; raise --splitbrain-sweep-for"
 _UNFINISHED = "the sweep has not ended"
+_KEPT_RUN = "kept cluster"
 _SECRET_NAME = "names a point by a password, and no point has such a name any more"
 _ACCEPT_AGAIN = "delete it from its file, accept the finding again, and change the password"
 _SELECT_AGAIN = "remove that word or take the name from a whole sweep, and change the password"
@@ -77,6 +75,7 @@ class SweepRequest:
     not_swept: Sequence[str] = ()
     budget_s: float = math.inf
     job_count: int | None = None
+    reuse: Reuse = Reuse.AUTO
 
 
 class Listener(Protocol):
@@ -88,23 +87,6 @@ class Listener(Protocol):
         """Take what is known so far."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Bench:
-    folder: Path
-    is_stopped: Callable[[], bool]
-    processes: Processes
-    job: Job
-    make_folder: Callable[[], Path]
-    make_command: Callable[[str], str]
-
-    def open_another(self) -> _Bench:
-        return replace(self, folder=self.make_folder())
-
-    def run_test(self, probe: Probe) -> Try:
-        job = replace(self.job, probe=probe)
-        return self.processes.run(job, self.folder, self.is_stopped).result
-
-
 class Sweeper:
     """Performs one sweep."""
 
@@ -113,17 +95,15 @@ class Sweeper:
         self._listener = listener
         self._began_s = time.monotonic()
         self._kinds = request.selection.create_kinds()
-        self._numbers = itertools.count(1)
-        self._has_failed = threading.Event()
         self._points: list[Point] = []
         self._trials: list[Trial] = []
+        self._trial_kinds: list[PointKind] = []
         self._gaps: dict[str, str] = {}
         self._not_swept = [*request.not_swept]
         self._earlier = EarlierSweeps(request.earlier)
         self._make_command = partial(request.make_command, False)
-        self._recording_s = 0.0
-        """How long the longest run without a fault has taken."""
-        self._grace_until_s = -math.inf
+        self._reusing: set[int] = set()
+        """The trials that have not begun, and may have a used cluster."""
         self._warnings: list[str] = []
 
     def sweep(self) -> Sweep:
@@ -136,6 +116,8 @@ class Sweeper:
         sweep = self._store(structs.replace(sweep, is_empty=is_empty), has_page=True)
 
         folder = self._request.folder
+        with suppress(OSError):  # it may have the run of a failure
+            (folder / RECORDINGS).rmdir()
         # Until now, the processes of tries have required folders of their own user.
         for path in (*folder.glob("*/"), *folder.glob("*/*/")):
             hand_over(path)
@@ -156,136 +138,86 @@ class Sweeper:
     def _record_and_try(self) -> str | None:
         """Return why no trial was possible, if that is so."""
         request = self._request
-        patience_s = _LEAST_PATIENCE_S + _PATIENCE_IN_PLAIN_RUNS * request.plain_s
-        template = Job(Probe(), patience_s)
-        recordings = request.folder / "recordings"
+        patience_s = LEAST_PATIENCE_S + _PATIENCE_IN_PLAIN_RUNS * request.plain_s
+        template = Job(Probe(), patience_s, keeps=request.reuse is not Reuse.NEW)
         failure = None
 
         for isolation in request.isolations:
-            shutil.rmtree(recordings, ignore_errors=True)
-            with closing(Processes(request.make_session(isolation), isolation)) as processes:
-                run_jobs = partial(self._run_jobs, processes, recordings)
-                baseline = record_baseline(self._kinds, template, run_jobs)
-                if self._is_stopped():
-                    shutil.rmtree(recordings, ignore_errors=True)
+            processes = Processes(request.make_session(isolation), isolation)
+            until_s, is_interrupted = (
+                self._began_s + request.budget_s,
+                self._listener.is_interrupted,
+            )
+            tries = Tries(processes, request.folder, until_s, request.job_count, is_interrupted)
+            with closing(tries), ExitStack() as cleanup:
+                tries.discard_recordings()
+                record = partial(
+                    tries.record, show=lambda: self._listener.show(self._describe(None))
+                )
+                baseline = record_baseline(self._kinds, template, record, tries.record_on_used)
+                if isinstance(baseline, Try) and not tries.is_stopped():
+                    failure = baseline
+                    continue
+                cleanup.callback(tries.discard_recordings)
+                if isinstance(baseline, Try) or tries.is_stopped():
                     return _TOO_LATE
-                if isinstance(baseline, Baseline):
-                    if failure is not None and isolation is Isolation.TURNS:
-                        self._warnings.append(
-                            "the trials take turns, since the test fails beside itself or in a "
-                            f"private network: {failure.text}"
-                        )
-                    with ExitStack() as kinds:
-                        for kind in self._kinds:
-                            kinds.callback(kind.close)
-                        trial_kinds = self._plan_trials(baseline)
-                        if (problem := self._check_names()) is None:
-                            self._try_all(processes, baseline, trial_kinds)
-                    shutil.rmtree(recordings, ignore_errors=True)
-                    return problem
-                failure = baseline
+                if failure is not None and tries.clusters.takes_turns:
+                    self._warnings.append(
+                        "the trials take turns, since the test fails beside itself or in a "
+                        f"private network: {failure.text}"
+                    )
+                for kind in self._kinds:
+                    cleanup.callback(kind.close)
+                self._plan_trials(baseline)
+                if (problem := self._check_names()) is None:
+                    self._try_all(tries, baseline.job)
+                    self._judge_kept_runs(tries.clusters)
+                return problem
         assert failure is not None
         return (
             f"the test does not always pass without a fault: {failure.text}; see {failure.output}"
         )
 
-    def _is_stopped(self) -> bool:
-        """Return whether the tries that are running must end."""
-        is_overdue = self._is_late() and time.monotonic() > self._grace_until_s
-        return is_overdue or self._is_abandoned()
-
-    def _may_begin(self, queue: TrialQueue) -> bool:
-        return bool(queue.waiting) and not (self._is_late() or self._is_abandoned())
-
-    def _is_late(self) -> bool:
-        return time.monotonic() - self._began_s > self._request.budget_s
-
-    def _is_abandoned(self) -> bool:
-        return self._listener.is_interrupted() or self._has_failed.is_set()
-
-    @contextmanager
-    def _opening_lanes(self, processes: Processes) -> Iterator[Lanes[Any]]:
-        """Yield lanes, whose tries have ended when the context does."""
-        takes_turns = processes.isolation is Isolation.TURNS
-        lanes = Lanes[Any](1 if takes_turns else self._request.job_count)
-        try:
-            yield lanes
-        except BaseException:
-            self._has_failed.set()
-            raise
-        finally:
-            lanes.drain()
-
-    def _make_folder(self, parent: Path) -> Path:
-        folder = parent / str(next(self._numbers))
-        parent.mkdir(mode=0o700, exist_ok=True)
-        folder.mkdir(mode=0o700)
-        return folder
-
-    def _run_jobs(self, processes: Processes, parent: Path, jobs: Sequence[Job]) -> list[Testimony]:
-        def run(index: int) -> tuple[int, Testimony]:
-            began_s = time.monotonic()
-            testimony = processes.run(jobs[index], self._make_folder(parent), self._is_stopped)
-            self._recording_s = max(self._recording_s, time.monotonic() - began_s)
-            return index, testimony
-
-        waiting = deque(range(len(jobs)))
-        results: dict[int, Testimony] = {}
-        with self._opening_lanes(processes) as lanes:
-            while len(results) < len(jobs):
-                while waiting and lanes.has_room():
-                    lanes.start(partial(run, waiting.popleft()))
-                results.update(result for result, _ in lanes.collect())
-                self._listener.show(self._describe(None))
-        return [results[index] for index in range(len(jobs))]
-
-    def _plan_trials(self, baseline: Baseline) -> list[PointKind]:
-        """Find the points and the trials, and return the kind of each trial."""
-        kinds: list[PointKind] = []
+    def _plan_trials(self, baseline: Baseline) -> None:
+        """Find the points and the trials."""
         for kind, recordings in zip(self._kinds, baseline.recordings, strict=True):
             surveying = in_background(partial(kind.survey, recordings), "find points")
             while not wait([surveying], _POLL_S).done:
                 if self._listener.is_interrupted():
-                    return kinds
+                    return
             survey = self._request.selection.narrow(kind, surveying.result())
+            if kind.lets_tests_give_up:
+                self._plan_reuse(survey, baseline)
             self._points += survey.points
             self._trials += survey.trials
             self._not_swept += survey.not_swept
             self._gaps |= survey.gaps
-            kinds += [kind] * len(survey.trials)
+            self._trial_kinds += [kind] * len(survey.trials)
         self._not_swept += baseline.not_swept
         self._make_command = partial(self._request.make_command, baseline.has_other_id)
-        return kinds
 
-    def _try_all(self, processes: Processes, baseline: Baseline, kinds: list[PointKind]) -> None:
-        make_folder = partial(self._make_folder, self._request.folder / "tries")
-        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self._recording_s
+    def _plan_reuse(self, survey: Survey, baseline: Baseline) -> None:
+        """Choose the trials of a survey that may have a used cluster, before they are added."""
+        trials, readers, reuse = survey.trials, survey.leftover_readers, self._request.reuse
+        is_reusing = choose_reusing(trials, readers, reuse)
+        self._reusing.update(itertools.compress(itertools.count(len(self._trials)), is_reusing))
+        if reuse is not Reuse.NEW:
+            why, each_s = baseline.why_not_kept, self._request.plain_s
+            self._warnings += describe_cost(trials, is_reusing, readers, why, each_s)
 
-        def perform(index: int) -> tuple[int, Try | None, Path]:
-            began_s = time.monotonic()
-            folder = make_folder()
-            bench = _Bench(
-                folder, self._is_stopped, processes, baseline.job, make_folder, self._make_command
-            )
-            result = kinds[index].perform(self._trials[index], bench)
-            took_s = time.monotonic() - began_s
-            if self._is_stopped():
-                result = self._describe_stopped(result)
-            return index, result and structs.replace(result, duration_s=took_s), folder
-
+    def _try_all(self, tries: Tries, job: Job) -> None:
         queue = TrialQueue(self._earlier.order(self._trials, self._points))
-        with self._opening_lanes(processes) as lanes:
-            sweep = self._describe(_UNFINISHED)
-            while lanes.running_count or self._may_begin(queue):
-                while self._may_begin(queue) and lanes.has_room():
-                    self._grace_until_s = time.monotonic() + grace_s
-                    lanes.start(partial(perform, queue.waiting.popleft()))
+        sweep = self._describe(_UNFINISHED)
+        with tries.opening_lanes() as lanes:
+            while lanes.running_count or (queue.waiting and tries.may_begin()):
+                self._begin_tries(tries, lanes, queue, job)
                 for (index, result, folder), is_overloaded in lanes.collect():
                     if result is None:
                         queue.put_off(index)
                         folder.rmdir()
                         continue
-                    self._add(index, structs.replace(result, was_overloaded=is_overloaded), folder)
+                    if not self._add(index, structs.replace(result, was_overloaded=is_overloaded)):
+                        tries.clusters.discard(folder)
                     if queue.end_try(index, self._trials[index].tries):
                         self._conclude(index)
                         earlier, sweep = sweep, self._describe(_UNFINISHED)
@@ -297,12 +229,28 @@ class Sweeper:
         for index in queue.list_open():
             self._conclude(index)
 
-    def _describe_stopped(self, result: Try | None) -> Try:
-        """Return the result of a try that the sweep has ended, in place of its own."""
-        if self._is_abandoned():
-            return Try(outcome=Outcome.NOT_TRIED)
-        text = "it was hanging when the time was over; raise --splitbrain-sweep-for"
-        return Try(outcome=Outcome.UNKNOWN, text=text, output=result.output if result else None)
+    def _begin_tries(self, tries: Tries, lanes: Lanes[Any], queue: TrialQueue, job: Job) -> None:
+        """Begin those for which there is room. Only a trial's first may have a used cluster."""
+        while queue.waiting and tries.may_begin() and lanes.has_room():
+            reuses = queue.waiting[0] in self._reusing
+            used = tries.clusters.take_idle() if reuses else None
+            may_start = tries.is_start_worthwhile(lanes.running_count, len(self._reusing))
+            if reuses and used is None and not may_start:
+                break
+            self._reusing.discard(index := queue.waiting.popleft())
+            perform = partial(self._trial_kinds[index].perform, self._trials[index])
+            run = tries.prepare(perform, replace(job, keeps=reuses), used, self._make_command)
+            lanes.start(partial(lambda index, run: (index, *run()), index, run))
+        if not (self._reusing or tries.clusters.takes_turns):
+            tries.clusters.release_idle()
+
+    def _judge_kept_runs(self, clusters: Clusters) -> None:
+        """End the kept clusters. What shows only then may be the harm of any of their trials."""
+        for result in clusters.conclude()[:1]:
+            self._gaps[_KEPT_RUN] = (
+                f"its trials have passed, but its whole run has not: {result.text}; find the trial "
+                f"with --splitbrain-sweep-clusters=new, or see {self._make_relative(result.run)}"
+            )
 
     def _check_names(self) -> str | None:
         """Warn of accepted trials with a secret in their name. Return a problem for chosen ones."""
@@ -325,20 +273,19 @@ class Sweeper:
         is_often = sum(not it.tries[-1].is_final for it in unknown) >= _HOPELESS_TRIALS
         return is_often and all(trial.outcome not in CHECKED for trial in self._trials)
 
-    def _add(self, index: int, result: Try, folder: Path) -> None:
-        """Add a try to its trial. Of those that fail alike, only the first keeps its files."""
+    def _add(self, index: int, result: Try) -> bool:
+        """Add a try to its trial. Return whether it keeps its files, as the first to fail so."""
         trial = self._trials[index]
-        earlier = {(it.outcome, it.symptom, it.statement) for it in trial.tries}
-        is_first = (result.outcome, result.symptom, result.statement) not in earlier
+        describe = attrgetter("outcome", "symptom", "statement", "is_on_used_cluster")
+        is_first = describe(result) not in map(describe, trial.tries)
         if is_first and result.outcome in (Outcome.FAILED, Outcome.UNKNOWN):
             run, output, files = map(self._make_relative, (result.run, result.output, result.files))
         else:
             run = output = files = None
-        if run is None and output is None:
-            shutil.rmtree(folder, ignore_errors=True)
         if result.outcome is not Outcome.NOT_TRIED:
             tries = [*trial.tries, structs.replace(result, run=run, output=output, files=files)]
             self._trials[index] = structs.replace(trial, tries=tries)
+        return run is not None or output is not None
 
     def _make_relative(self, path: str | None) -> str | None:
         with suppress(ValueError):  # a test may have a store of its own

@@ -80,11 +80,12 @@ def _choose_failure(
     trial: Trial, test: str, accepted: Sequence[AcceptedFinding]
 ) -> tuple[Try, str | None]:
     """Return a failed try, and why it is accepted. One that is not accepted goes first."""
+    failures = [it for it in trial.failures if not it.is_on_used_cluster]
     entries = [
         find_accepted_trial(accepted, test, trial.name, failure.symptom, failure.statement)
-        for failure in trial.failures
+        for failure in failures
     ]
-    failure, entry = min(zip(trial.failures, entries, strict=True), key=lambda it: bool(it[1]))
+    failure, entry = min(zip(failures, entries, strict=True), key=lambda it: bool(it[1]))
     return failure, None if entry is None else entry.reason
 
 

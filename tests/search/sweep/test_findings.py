@@ -208,13 +208,16 @@ def test_a_wrong_selector_is_refused(selector, error):
         Selection.parse([selector])
 
 
+TEMPLATE = sweep_job.Job(Probe(), patience_s=1, keeps=True)
+
+
 def test_a_cluster_that_cannot_record_is_refused_at_once():
     def run_jobs(jobs):
         refused = sweep_job.Testimony(Try(outcome=Outcome.UNKNOWN, text="Failed: no /dev/net/tun"))
-        return [sweep_job.Testimony(TRIES["s"]) if job.runs_again else refused for job in jobs]
+        return [refused if job.keeps else sweep_job.Testimony(TRIES["s"]) for job in jobs]
 
     with pytest.raises(UsageError, match=r"^no /dev/net/tun"):
-        record_baseline([Messages()], sweep_job.Job(Probe(), patience_s=1), run_jobs)
+        record_baseline([Messages()], TEMPLATE, run_jobs, lambda _job: None)
 
 
 def record_with(**fields):
@@ -224,12 +227,12 @@ def record_with(**fields):
         first, *others = (sweep_job.Testimony(TRIES["s"], number) for number in range(len(jobs)))
         return [replace(first, **fields), *others]
 
-    return record_baseline([Messages(), Files()], sweep_job.Job(Probe(), patience_s=1), run_jobs)
+    return record_baseline([Messages(), Files()], TEMPLATE, run_jobs, lambda _job: None)
 
 
 def test_each_kind_gets_its_own_recordings_and_trials_get_a_fault():
     baseline = record_with(cluster_count=1, has_attempt=True)
-    assert [[it.value for it in of_kind] for of_kind in baseline.recordings] == [[0, 1, 2], [3]]
+    assert [[it.value for it in of_kind] for of_kind in baseline.recordings] == [[1, 2, 3], [0]]
     job = baseline.job
     assert (job.has_fault, job.has_attempt, job.runs_again) == (True, True, True)
     assert baseline.not_swept == []

@@ -22,7 +22,7 @@ AT_TEST = Hit(breaks_test_connection=True, at_ns=1)
 AT_NODE = Hit(breaks_test_connection=False, at_ns=1, is_at_node=True)
 WRONG = Failure(symptom="assertion", text="assert 2 == 1", line="t.py:9", statement="assert n == 1")
 LATE = Failure(symptom="timeout", text="no job")
-BROKEN = Failure(symptom="ConnectionError", text="reset", line="t.py:7", is_from_fault=True)
+BROKEN = Failure(symptom="ConnectionError", text="reset", line="t.py:7", doubt="connect anew")
 CLEAR = RunVerdict()
 DOUBTFUL = RunVerdict(doubt="too few reads")
 ANOMALOUS = RunVerdict(anomaly=Failure(symptom="lost-write", text="lost-write: 7"))
@@ -118,6 +118,16 @@ def test_a_failure_says_what_has_happened(first, second, run, symptom, is_certai
     )
     assert (result.symptom, result.is_certain) == (symptom, is_certain)
     assert fnmatchcase(result.text, text)
+
+
+def test_a_used_cluster_changes_only_a_failure_before_the_fault():
+    for seen in list_possible(can_pass_twice=True):
+        on_used = judge_trial(seen, can_pass_twice=True, is_on_used_cluster=True)
+        if seen.hit is None and (seen.first in (WRONG, LATE) or seen.run is ANOMALOUS):
+            assert on_used.outcome is Outcome.FAILED
+            assert on_used.text.startswith("it has failed before its fault")
+        else:
+            assert on_used.outcome is judge_trial(seen, can_pass_twice=True).outcome
 
 
 def test_a_failure_keeps_its_place():

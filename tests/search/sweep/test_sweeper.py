@@ -16,8 +16,10 @@ from splitbrain.engine.report.sweep_text import describe_sweep, explain_doubt, s
 from splitbrain.engine.store.sweep_file import Outcome, Point, Trial, Try, read_sweep
 from splitbrain.search.sweep import job as sweep_job
 from splitbrain.search.sweep import selection, sweeper
+from splitbrain.search.sweep import tries as sweep_tries
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.processes import Isolation
+from splitbrain.search.sweep.reuse import Reuse
 from splitbrain.util.masking import add_secrets
 from splitbrain.util.polling import tries
 
@@ -77,7 +79,7 @@ def sweep(tmp_path, monkeypatch):
             def run(job, _folder, _is_stopped):
                 return sweep_job.Testimony(without_fault(job, isolation), recording="recorded")
 
-            return Mock(isolation=isolation, run=run)
+            return Mock(isolation=isolation, start=lambda _job: Mock(perform=run))
 
         monkeypatch.setattr(selection, "KINDS", (lambda: kind,))
         monkeypatch.setattr(sweeper, "Processes", make_processes)
@@ -90,6 +92,7 @@ def sweep(tmp_path, monkeypatch):
             make_command=lambda _has_other_id, trial: trial,
             plain_s=1.0,
             job_count=1,
+            reuse=Reuse.NEW,  # test_kept_clusters.py has the others
         )
         listener = Mock(is_interrupted=lambda: stop_after in kind.tried)
         return sweeper.Sweeper(replace(request, **changes), listener).sweep()
@@ -250,7 +253,7 @@ def test_a_test_that_fails_without_a_fault_is_not_swept(sweep):
 def test_a_test_that_passes_only_alone_takes_turns(sweep, monkeypatch):
     counts = []
 
-    class CountedLanes(sweeper.Lanes):
+    class CountedLanes(sweep_tries.Lanes):
         def __class_getitem__(cls, _item):
             return cls
 
@@ -261,9 +264,9 @@ def test_a_test_that_passes_only_alone_takes_turns(sweep, monkeypatch):
     def pass_alone(_job, isolation):
         return SURVIVED if isolation is Isolation.TURNS else FAILED
 
-    monkeypatch.setattr(sweeper, "Lanes", CountedLanes)
+    monkeypatch.setattr(sweep_tries, "Lanes", CountedLanes)
     result = sweep(Kind({"a": SURVIVED}), without_fault=pass_alone, job_count=4)
-    assert counts == [4, 1, 1]  # both recordings, and then the trials
+    assert counts == [4, 1, 1, 1]  # both recordings, the second round, and then the trials
     assert result.problem is None
     assert "the trials take turns" in result.warnings[0]
 
@@ -287,10 +290,10 @@ def test_a_slow_test_gets_more_time_than_it_took_before_it_counts_as_hung(sweep)
 
 def test_recorders_that_alone_fail_are_an_error(sweep):
     def fail_to_record(job, _isolation):
-        return SURVIVED if job.runs_again else UNKNOWN
+        return UNKNOWN if job.keeps else SURVIVED
 
     with pytest.raises(UsageError, match="no proof"):
-        sweep(Kind({"a": SURVIVED}), without_fault=fail_to_record)
+        sweep(Kind({"a": SURVIVED}), without_fault=fail_to_record, reuse=Reuse.AUTO)
 
 
 def test_a_quick_test_gets_two_minutes_before_it_counts_as_hung(sweep):
@@ -340,6 +343,7 @@ def make_slow(monkeypatch):
 
     clock = Mock(now_s=1000.0, monotonic=lambda: clock.now_s)
     monkeypatch.setattr(sweeper, "time", clock)
+    monkeypatch.setattr(sweep_tries, "time", clock)
     return Slow
 
 

@@ -84,6 +84,32 @@ def test_it(cluster, anything):
     assert "the test gave up, and then failed on what was left: still locked" in output
 
 
+def test_a_cluster_is_kept_for_new_keys_but_old_data_hides_no_lost_write(project):
+    project.write("""
+@pytest.fixture(scope="session")
+def cluster(splitbrain_session):
+    with start_store(splitbrain_session) as cluster:
+        yield cluster
+
+def test_it(cluster):
+    with contextlib.suppress(ConnectionError):
+        call(cluster, "PUSH settings")
+    assert count(cluster, "settings") > 0, "no settings"
+    name = uuid.uuid4().hex
+    push_again_and_again(cluster, name)
+    assert count(cluster, name) == 1
+""")
+    project.run_pytest("--splitbrain-sweep=request-lost", exit_code=1)
+    (sweep,) = list_sweeps(project.folder / "store")
+    assert [(it.outcome, it.tries[0].is_on_used_cluster) for it in sweep.trials] == [
+        (Outcome.FAILED, False),
+        (Outcome.GAVE_UP, False),
+        (Outcome.SURVIVED, True),
+        (Outcome.GAVE_UP, True),
+    ]
+    assert not sweep.omissions
+
+
 @pytest.mark.slow("CI has other sweeps of tests that give up")
 def test_an_attempt_spares_the_reads_after_it_but_not_the_worker(project):
     project.write("""

@@ -6,6 +6,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from splitbrain.core.errors import StepError
+from splitbrain.core.script import CheckpointResult
 from splitbrain.engine.store.sweep_file import Outcome
 from splitbrain.pytest_plugin.steps.attempt import Attempt
 from splitbrain.pytest_plugin.sweeping.served import _read_statement
@@ -21,17 +22,20 @@ RESET = ConnectionResetError(104, "reset")
 WRONG = AssertionError("assert 2 == 1")
 
 
-def follow(hit, *, within=None, after=None, teardown=None, again=None, **job):
+def follow(hit, *, within=None, after=None, teardown=None, again=None, checkpoint=None, **job):
     """Return the result of a try, and how often the test has run.
 
     within, after, teardown, again: what the test raises within its `attempt` block, after it or
     without one, in its teardown, and in its second round.
+    checkpoint: lets the try keep its cluster. If it does so, the count is followed by "kept".
     """
     probe = Probe()
     probe.find_hit = lambda _cluster: hit
-    witness = Witness(Job(probe, patience_s=1, **{"has_fault": True, "runs_again": True, **job}))
+    usual = {"has_fault": True, "runs_again": True, "keeps": checkpoint is not None}
+    witness = Witness(Job(probe, patience_s=1, **usual | job))
     block = MagicMock(raised_verdict=None, result=Mock(result=Mock(path="run", failure=None)))
-    block.__exit__.return_value = False
+    block.__exit__.return_value = block.has_stopped_nodes = False
+    block.step_count, block.check_test.return_value = 9, checkpoint
 
     def run_test(within, after):
         witness.begin_call()
@@ -51,6 +55,9 @@ def follow(hit, *, within=None, after=None, teardown=None, again=None, **job):
         witness.note_error(teardown, is_late=True)
     if has_two := witness.begin_second_round():
         run_test(None, again)
+    if (testimony := witness.keep()) is not None:
+        block.__exit__.assert_not_called()
+        return testimony.result, 1 + has_two, "kept"
     witness.release()
     assert (block.__enter__.call_count, block.__exit__.call_count) == (1, 1)
     return witness.testify().result, 1 + has_two
@@ -106,6 +113,36 @@ def test_a_test_without_an_attempt(hit, test, outcome, rounds):
 def test_a_test_with_an_attempt(test, outcome, rounds):
     result, count = follow(AT_TEST, has_attempt=True, **test)
     assert (result.outcome, count) == (outcome, rounds)
+
+
+@pytest.mark.parametrize(
+    ("hit", "test", "checkpoint", "expected"),
+    [
+        (AT_TEST, {}, {}, [Outcome.SURVIVED, 1, "kept"]),
+        (AT_NODE, {}, {}, [Outcome.SURVIVED, 2, "kept"]),
+        (AT_TEST, {"after": RESET}, {}, [Outcome.GAVE_UP, 2, "kept"]),
+        (None, {}, {}, [Outcome.NOT_REACHED, 1]),
+        (AT_TEST, {"after": WRONG}, {}, [Outcome.FAILED, 1]),
+        (AT_TEST, {"teardown": WRONG}, {}, [Outcome.FAILED, 1]),
+        (AT_NODE, {"again": WRONG}, {}, [Outcome.FAILED, 2]),
+        (AT_TEST, {}, {"suspicion": "a daemon has exited"}, [Outcome.SURVIVED, 1]),
+        (AT_TEST, {}, {"doubts": {"stats": "too few reads"}}, [Outcome.SURVIVED, 1]),
+        (AT_TEST, {}, {"healed": ["partition-1"]}, [Outcome.SURVIVED, 1]),
+    ],
+)
+def test_only_a_try_that_has_passed_without_any_doubt_keeps_its_cluster(
+    hit, test, checkpoint, expected
+):
+    result, *rest = follow(hit, checkpoint=CheckpointResult(**checkpoint), **test)
+    assert [result.outcome, *rest] == expected
+
+
+def test_a_fault_of_the_test_that_misses_after_that_of_the_sweep_accuses_nobody():
+    missed = StepError("message-1 did not take hold")
+    assert follow(AT_NODE, after=missed)[0].outcome is Outcome.FAILED
+    missed.is_missed_fault = True
+    result, _ = follow(AT_NODE, after=missed)
+    assert (result.outcome, result.is_final) == (Outcome.UNKNOWN, True)
 
 
 def test_a_statement_is_read_whole_and_without_its_formatting(tmp_path):
