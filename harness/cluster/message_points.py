@@ -72,7 +72,8 @@ def find_points(recordings: Sequence[Recording]) -> Points:
                 points.setdefault((point.name, kind.view.is_reply), point)
 
     ordered = tuple(sorted(points.values(), key=lambda point: point.index))
-    return Points(ordered, _list_notes(index, missed, [*left_out.values()]))
+    notes = dict.fromkeys(note for recording in recordings for note in recording.notes)
+    return Points(ordered, (*notes, *_list_notes(index, missed, [*left_out.values()])))
 
 
 def _choose_words(index: Index, members: Sequence[Sequence[Seen]]) -> Words:

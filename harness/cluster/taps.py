@@ -30,6 +30,7 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
     """A layer is a trap, a recording, or only keeps the taps running."""
 
     kind = "messages"
+    _after_reboot = "its reboot are lost: kill it instead"
 
     def __init__(self, host: Callable[[str], AgentChannel], addresses: Mapping[str, str]) -> None:
         super().__init__(host, addresses)
@@ -63,9 +64,7 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
                 gaps[f"{node}/messages"] = f"the messages that {node} has got are lost: {error}"
                 return []
             if (node, layer) in self._rebooted:
-                gaps[f"{node}/reboot"] = (
-                    f"the messages that {node} got before its reboot are lost: kill it instead"
-                )
+                gaps[f"{node}/reboot"] = f"the messages that {node} got before {self._after_reboot}"
             if sum(not it["write"] for it in recorded) >= MOST_RECORDED:
                 gaps[f"{node}/many-messages"] = (
                     f"only the first {MOST_RECORDED:,} messages of {node} were recorded: "
@@ -95,8 +94,8 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
         message = _read_message(caught["message"], ahead_ns, error_ns)
         return Hit(message=message, struck_ns=caught["struck_ns"] - ahead_ns)
 
-    def mark_command(self, argv: Sequence[str]) -> Sequence[str]:
-        return ("env", f"{processes.MARK}={processes.COMMANDS.mark}", *argv)
+    def mark_command(self, argv: Sequence[str], parent: Sequence[str]) -> Sequence[str]:
+        return (*parent, "env", f"{processes.MARK}={processes.COMMANDS.mark}", *argv)
 
     def kill_commands(self, node: str) -> int:
         return len(ask(self._host(node), "kill-commands", {})["killed"])
@@ -113,13 +112,24 @@ class AgentTaps(HostFacet[Mapping[str, Value]]):
 
     def _apply(self, node: str, layer: str) -> Value:
         _mark_own_polls()
-        names: dict[str, Value] = {address: name for name, address in self._addresses.items()}
         setting: dict[str, Value] = {
-            "address": self._addresses[node],
-            "names": names | {"": CLIENTS},
+            "node": node,
+            "names": self._name_all(),
+            "clients": self._list_client_addresses(),
         }
         request = {"layer": layer, "wanted": None, **setting, **self._layers.on(node)[layer]}
         return ask(self._host(node), "tap-add", request)
+
+    def _name_all(self) -> dict[str, Value]:
+        return {**dict(self._list_addresses()), "": CLIENTS}
+
+    def _list_addresses(self) -> Sequence[tuple[str, str]]:
+        """Return each address of a node, with that node."""
+        return [(address, node) for node, address in self._addresses.items()]
+
+    def _list_client_addresses(self) -> list[Value]:
+        """Return the addresses of the clients, or none if all that is no node is a client."""
+        return []
 
     def _act(self, node: str, action: str, layer: str) -> Any:  # noqa: ANN401 - any JSON value
         return ask(self._host(node), "tap", {"action": action, "layer": layer})

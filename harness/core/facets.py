@@ -618,8 +618,11 @@ class Taps(_Layered, Protocol):
     def strike(self, layer: str, node: str) -> Hit:
         """Drop the message that a node has caught, and end its connection."""
 
-    def mark_command(self, argv: Sequence[str]) -> Sequence[str]:
-        """Return a command of the test in a form that `kill_commands` finds."""
+    def mark_command(self, argv: Sequence[str], parent: Sequence[str]) -> Sequence[str]:
+        """Return a command of the test in a form that `kill_commands` finds.
+
+        parent: a program that runs the command, and is not to be killed with it.
+        """
 
     def kill_commands(self, node: str) -> int:
         """Kill the marked commands of a node, and return how many processes that has ended."""

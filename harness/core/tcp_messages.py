@@ -26,7 +26,7 @@ from splitbrain.core.script import SourceLine
 
 ANY = "any"
 """In place of words, it matches every message. In place of a node or role, it means every node."""
-UNSUPPORTED = "only embedded hosts and Vagrant can see single messages"
+UNSUPPORTED = "only embedded hosts, Vagrant and Compose can see single messages"
 _WORDS = r"(?:no-)?\w+(?:\.(?:no-)?\w+)*"
 _POINT = re.compile(
     rf"([^/]+)/([^/]+)/({_WORDS})(?:/after=({_WORDS}))?(?:/reply=({_WORDS}))?"
@@ -145,6 +145,8 @@ class Recording(msgspec.Struct, frozen=True):
     """By node, what the names of points call it: its role, or else its name or `ANY`."""
     gaps: dict[str, str] = {}
     """What was not recorded and what to do, each under a name such as "n1/reboot"."""
+    notes: tuple[str, ...] = ()
+    """What was not recorded by the user's own choice."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):

@@ -216,8 +216,8 @@ def test_a_message_that_never_comes_costs_no_wait_and_is_not_valid(start_shop):
 
 def test_the_simulator_refuses_in_one_line(start):
     with start() as cluster:
-        with pytest.raises(UsageError, match="only embedded hosts and Vagrant"):
+        with pytest.raises(UsageError, match="only embedded hosts, Vagrant and Compose"):
             cluster.record_messages()
         cluster.wait_for_operations(20)
-    with pytest.raises(pytest.fail.Exception, match="only embedded hosts and Vagrant"):
+    with pytest.raises(pytest.fail.Exception, match="only embedded hosts, Vagrant and Compose"):
         start(nemeses=["message"]).__enter__()

@@ -25,7 +25,7 @@ class Wire:
         self.stop_count = 0
         names = {ADDRESSES[node]: node for node in ("server", "worker")} | {"": "clients"}
         self.tap = Tap(
-            ADDRESSES["server"],
+            "server",
             names,
             lambda packet: self.passed.append(tcp_segments.parse(packet)),
             lambda: self.now_ns,

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from . import pidfd
-from .paths import read_bytes, read_text
+from .paths import ROOT, read_bytes, read_text
 from .tool import scale_by_pace, wait_until
 
 MARK = "SPLITBRAIN_DAEMON"
@@ -58,8 +58,9 @@ class Daemon(NamedTuple):
     """Ids of the processes that serve its port, for a daemon that the harness did not start."""
 
 
-COMMANDS = Daemon("the commands of the test", mark="command")
-"""Those that a fault at a message can kill, with all that they have started."""
+COMMANDS = Daemon("the commands of the test", mark=f"command{ROOT}")
+"""Those that a fault at a message can kill, with all that they have started. An agent beside a
+container sees the commands of other nodes too, but none is marked with its `ROOT`."""
 
 
 class ProcessId(NamedTuple):

@@ -43,6 +43,7 @@ from splitbrain.cluster.containers.own_data import COPIES, is_data_folder, mount
 from splitbrain.cluster.containers.preflight import find_engine, require_nft
 from splitbrain.cluster.containers.readiness import await_service, require_sound
 from splitbrain.cluster.containers.run_folder import RunFolder, sweep
+from splitbrain.cluster.containers.taps import ContainerTaps
 from splitbrain.cluster.lease import LEASE_S
 from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.parallel import on_nodes
@@ -102,6 +103,7 @@ class Compose(AgentCluster[ContainerHost]):
         self.network = AgentNetwork(self.host, addresses, is_up=lambda n: self.host(n).is_up())
         self.clocks = ContainerClocks(self.host, addresses)
         self.daemons = ContainerDaemons(self.host, addresses, engine, self._start_container)
+        self.taps = ContainerTaps(self.host, addresses, self._file)
 
     def _get_hosts(self) -> Mapping[str, ContainerHost]:
         return self._hosts

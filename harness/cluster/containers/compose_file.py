@@ -76,6 +76,11 @@ class ComposeFile:
         """The project to which its containers belong when the user starts them."""
         return str(self.content["name"])
 
+    @property
+    def names_nodes(self) -> bool:
+        """Whether the file says which services are nodes. Otherwise they were guessed."""
+        return bool(_read_node_names(self.path.name, self.content))
+
     @classmethod
     def read(cls, source: str, limit: int | None = None) -> ComposeFile:
         """Read a file, or several with commas between them. limit: use only this many nodes.

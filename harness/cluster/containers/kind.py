@@ -12,7 +12,6 @@ KIND = ClusterKind(
         "membership": "containers keep the data of a removed member",
         "power": "containers have no power of their own: use `kill`",
         "file-power": "containers have no power of their own: use `file-crash`",
-        "message": "only embedded hosts and Vagrant can see single messages",
         "signal": "use `kill`, `stop` or `pause`",
         "reboot": "containers have no machine of their own: use `kill`",
     },

@@ -15,7 +15,7 @@ KIND = ClusterKind(
     has_lasting_hosts=True,
     lacks={
         "file-power": "splitbrain cannot cut the power of your hosts: use `file-crash`",
-        "message": "only embedded hosts and Vagrant can see single messages",
+        "message": "only embedded hosts, Vagrant and Compose can see single messages",
     },
     needs={
         "packets": "`/dev/net/tun`",

@@ -18,7 +18,7 @@ KIND = ClusterKind(
         **dict.fromkeys(
             ("reset", "failpoint", "thread-pause"), "it would outlive a fault pod that is killed"
         ),
-        "message": "only embedded hosts and Vagrant can see single messages",
+        "message": "only embedded hosts, Vagrant and Compose can see single messages",
         "signal": "use `kill`, `stop` or `pause`",
         "stress": _SHARED,
     },

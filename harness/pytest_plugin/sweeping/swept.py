@@ -43,8 +43,13 @@ from splitbrain.util.masking import mask_text
 from splitbrain.util.private_folder import hand_over, make_private_folder
 from splitbrain.util.signals import collected_interrupts
 
-_ISOLATIONS = {"embedded": tuple(Isolation), "vagrant": (Isolation.TURNS,)}
-"""For each kind of cluster that can be swept."""
+_ISOLATIONS = {
+    "embedded": tuple(Isolation),
+    "vagrant": (Isolation.TURNS,),
+    "compose": (Isolation.TURNS,),
+}
+"""For each kind of cluster that can be swept. Only embedded hosts fit into a private network."""
+_NO_FILES = "the files of containers"
 _STRICT_XPASS = "[XPASS(strict)] "
 _UNNEEDED_FLAG = re.compile(rf"-[qvx]+|--quiet|--verbose|--exitfirst|--|{names.OPTION}(=.*)?")
 _UNNEEDED_WITH_VALUE = (names.BUDGET_OPTION, names.JOBS_OPTION, "--junitxml", "--junit-xml", "-k")
@@ -129,22 +134,10 @@ def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> S
     config = item.config
     runner = next(it for it in runners if it.started_clusters)
     cluster, system = runner.started_clusters[0], runner.started_systems[0]
-    kind = "vagrant" if catalog.cluster_kind("vagrant").matches(cluster) else cluster
+    kind = next((it for it in _ISOLATIONS if catalog.cluster_kind(it).matches(cluster)), cluster)
     if kind not in _ISOLATIONS:
-        raise UsageError(f"a sweep needs embedded hosts or Vagrant, not {cluster}")
-    marks = item.iter_markers(names.MARK)
-    selectors = [str(text) for mark in marks for text in mark.args or [names.OWN_CODE]]
-    if (selector := config.getoption(names.OPTION)) is not None:
-        selectors = [selector]
-    not_swept = []
-    own = ALL
-    if (
-        names.OWN_CODE in selectors
-        and isinstance(system, str)
-        and catalog.is_builtin("system", system)
-    ):
-        own, not_swept = Messages.name, [f"the files of {system} itself: select files"]
-    selection = Selection.parse(own if text == names.OWN_CODE else text for text in selectors)
+        raise UsageError(f"a sweep needs embedded hosts, Vagrant or a Compose file, not {cluster}")
+    selection, not_swept = _select(item, kind, system)
 
     files = (folder / ACCEPTED_FILE for folder in (config.invocation_params.dir, config.rootpath))
     accepted_file = next(filter(Path.exists, files), None)
@@ -173,6 +166,26 @@ def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> S
         budget_s=config.getoption(names.BUDGET_OPTION),
         job_count=config.getoption(names.JOBS_OPTION),
     )
+
+
+def _select(item: pytest.Item, kind: str, system: object) -> tuple[Selection, list[str]]:
+    """Return the trials to try, and what is left out. Raises: UsageError."""
+    marks = item.iter_markers(names.MARK)
+    given = [str(text) for mark in marks for text in mark.args or [names.OWN_CODE]]
+    if (selector := item.config.getoption(names.OPTION)) is not None:
+        given = [selector]
+    selectors = [ALL if text == names.OWN_CODE else text for text in given]
+    selection = Selection.parse(selectors)
+
+    if kind == "compose":
+        try:
+            return Selection.parse(selectors, [Messages]), [_NO_FILES] * (ALL in selectors)
+        except UsageError:
+            raise UsageError(f"{_NO_FILES} cannot be swept", advice="select messages") from None
+    if names.OWN_CODE in given and isinstance(system, str) and catalog.is_builtin("system", system):
+        selectors = [Messages.name if text == names.OWN_CODE else text for text in given]
+        return Selection.parse(selectors), [f"the files of {system} itself: select files"]
+    return selection, []
 
 
 def _stop_time_limits(item: pytest.Item) -> None:

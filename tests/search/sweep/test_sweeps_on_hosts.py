@@ -201,7 +201,7 @@ def test_simulated(splitbrain):
     assert "2 failed, 1 passed" in output
     assert "sweeping test_fails" not in output
     assert "not swept: test_it.py::test_silent: the test has no point to sweep" in output
-    assert "not swept: a sweep needs embedded hosts or Vagrant, not sim" in output
+    assert "not swept: a sweep needs embedded hosts, Vagrant or a Compose file, not sim" in output
 
     selection = "--splitbrain-sweep=reply-lost@clients/n1/PUSH"
     output = project.run_pytest("-k", "silent", selection, exit_code=1)

@@ -38,7 +38,9 @@ def test_a_marked_test_without_a_cluster_fails(run):
 
 def test_a_runner_that_the_test_asks_for_late_is_noticed(run):
     done = run("-k", "late", "--splitbrain-sweep")
-    assert "not swept: a sweep needs embedded hosts or Vagrant, not sim" in done.stdout
+    assert (
+        "not swept: a sweep needs embedded hosts, Vagrant or a Compose file, not sim" in done.stdout
+    )
     assert done.returncode == pytest.ExitCode.TESTS_FAILED
 
 

@@ -37,12 +37,12 @@ def add(request: dict[str, Any]) -> dict[str, Any]:
     """Add a layer unless it is there, and answer as `act` does.
 
     request: "layer"; "action", which is "arm", "record" or "watch"; "wanted", as for a `Trap`;
-        this node's "address"; the "names" of all addresses.
+        and "node", "names" and "clients", as for a `Tap`.
     """
     if request["layer"] not in _LAYERS.all():
         _LAYERS.add(request["layer"], request["wanted"])
         if background.running(PROGRAM) is None:
-            _start_tap(request["address"], request["names"])
+            _start_tap(request["node"], request["names"], request["clients"])
     return act(request)
 
 
@@ -74,22 +74,22 @@ def _ask(action: str, layer: str, wanted: Mapping[str, Any] | None = None) -> di
     return answer
 
 
-def _start_tap(address: str, names: dict[str, str]) -> None:
+def _start_tap(node: str, names: dict[str, str], clients: list[str]) -> None:
     from ..network import tap_process  # noqa: PLC0415 - a seventh of the agent's start
 
     _stop_tap()  # an earlier one may have died
     _SOCKET.unlink(missing_ok=True)
-    outer, mtu = tap_routes.find_outer_device(address)
+    outer, mtu = tap_routes.find_outer_devices([it for it in names if names[it] == node])
     device = tap_device.Device(mtu)
     with socket.socket(socket.AF_UNIX) as control:
         control.bind(str(_SOCKET))
         control.listen()
         background.start(
             PROGRAM,
-            lambda: tap_process.serve(device, control, address, names),
+            lambda: tap_process.serve(device, control, node, names, clients),
             keep=(device.fileno(), control.fileno()),
         )
-    tap_routes.divert(address, outer)
+    tap_routes.divert(outer)
 
 
 def _stop_tap() -> None:

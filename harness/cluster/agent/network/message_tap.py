@@ -17,7 +17,7 @@ several nodes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -96,14 +96,16 @@ class Trap:
 class Tap:
     """Decides what happens to the packets of one node."""
 
-    address: str
+    node: str
     names: Mapping[str, str]
-    """By its address, the name of each node. Under "" is that of all other addresses."""
+    """By its addresses, the name of each node. Under "" is that of all other addresses."""
     send: Callable[[bytes], None]
     now_ns: Callable[[], int]
     is_listening: Callable[[int], bool]
     stop_processes: Callable[[], None]
     mtu: int
+    clients: Collection[str] = ()
+    """If there are any, the connections of all other addresses that are no node's are not read."""
     traps: dict[str, Trap] = field(default_factory=dict)
     replied_ns: int | None = None
     """When this node last sent new data to a client that is no node."""
@@ -120,7 +122,7 @@ class Tap:
 
         connection = self._find_connection(segment)
         if connection.is_broken:  # this end has missed its reset, or has not read it yet
-            is_from_peer = segment.source.address != self.address
+            is_from_peer = not self._is_own(segment.source)
             is_bare = not (segment.payload or segment.flags & FIN)
             if not (segment.flags & RST or (connection.is_closed and is_from_peer and is_bare)):
                 ends = segment.destination, segment.source
@@ -139,13 +141,13 @@ class Tap:
         if trap.holds is None:
             return
         kills = trap.wanted["kills"]
-        sent = [it for it in self._held if kills and it.source.address == self.address]
+        sent = [it for it in self._held if kills and self._is_own(it.source)]
         reset = {self._find_connection(it) for it in sent if it.flags & RST}
         for connection in {trap.holds, *(self._find_connection(it) for it in sent if it.payload)}:
             connection.is_broken = True
             connection.is_closed = kills and connection not in reset
             ends, passed = (connection.client, connection.server), connection.passed
-            own, peer = ends if connection.client.address == self.address else ends[::-1]
+            own, peer = ends if self._is_own(connection.client) else ends[::-1]
             self.send(tcp_segments.build_reset(peer, own, passed[peer]))
             if connection.is_closed:
                 self.send(tcp_segments.build_close(own, peer, passed[own], passed[peer]))
@@ -177,7 +179,7 @@ class Tap:
         key = frozenset(ends)
         is_opening = segment.flags & (SYN | ACK) == SYN
         if is_opening or key not in self._connections:
-            own = ends[segment.source.address != self.address]
+            own = ends[not self._is_own(segment.source)]
             is_from_client = is_opening or self.is_listening(own.port) == (own == ends[1])
             connection = Connection(*(ends if is_from_client else ends[::-1]))
             connection.is_own_poll = is_opening and segment.packet[1] == POLL_MARK
@@ -191,6 +193,14 @@ class Tap:
             connection.passed.setdefault(segment.destination, segment.acknowledged)
         return connection
 
+    def _is_own(self, end: Endpoint) -> bool:
+        return self.names.get(end.address) == self.node
+
+    def _is_of_system(self, connection: Connection) -> bool:
+        client = connection.client.address
+        is_known = not self.clients or client in self.clients or client in self.names
+        return is_known and connection.server.address in self.names and not connection.is_own_poll
+
     def _is_held(self, connection: Connection) -> bool:
         return any(
             trap.holds is connection or (trap.holds and trap.wanted["kills"])
@@ -201,8 +211,7 @@ class Tap:
         """Read what is new in a segment, and pass it on unless a trap catches it."""
         read = connection.read.get(segment.source, connection.passed[segment.source])
         piece = segment.payload[max(0, measure_distance(segment.sequence, read)) :]
-        is_of_system = connection.server.address in self.names and not connection.is_own_poll
-        if piece and is_of_system and not segment.flags & RST:
+        if piece and self._is_of_system(connection) and not segment.flags & RST:
             connection.read[segment.source] = segment.end
             layer = self._read_piece(connection, piece, segment)
             if layer is not None:
@@ -229,13 +238,13 @@ class Tap:
             # Linux also sets that flag on some full segments within a long write.
             ends_write=bool(segment.flags & PSH) and len(segment.packet) < self.mtu,
         )
-        if turn is not earlier and connection.server.address == self.address:
+        if turn is not earlier and self._is_own(connection.server):
             for messages in self._recordings.values():
                 if len(messages) < MOST_RECORDED:
                     messages.append((connection, turn))
 
         pair = self._name_pair(connection)
-        is_at_client = connection.client.address == self.address
+        is_at_client = self._is_own(connection.client)
         takers = [
             layer
             for layer, trap in self.traps.items()

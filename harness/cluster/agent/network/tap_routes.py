@@ -1,4 +1,4 @@
-"""Routes the TCP packets of this node's address through the tap's device, in both directions.
+"""Routes the TCP packets of this node's addresses through the tap's device, in both directions.
 
 Rules send them to a routing table whose only route leads into the device. That route ends with the
 device, and so with the tap's process: packets then take their usual path again. SSH is left out.
@@ -12,10 +12,11 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from .. import paths
-from ..tool import RefusedError, run_tool
+from ..tool import run_tool
 from .tap_device import NAME as DEVICE
 
 _TABLE = "78"
@@ -23,33 +24,34 @@ _CHANGES = paths.VOLATILE / "tap-settings.json"
 """The original value of each setting that was changed."""
 _SETTINGS = Path("/proc/sys/net/ipv4")
 _PORTS = ("1-21", "23-65534")
+_USUAL_MTU = 1500
 
 
-def find_outer_device(address: str) -> tuple[str, int]:
-    """Return the name and MTU of the device that has this node's address. Raises: RefusedError."""
-    listed = run_tool("ip", "-4", "-o", "address", "show", "to", f"{address}/32").split()
-    if not listed:
-        raise RefusedError(f"no device of this node has its address {address}")
-    outer = listed[1]
-    mtu = re.findall(r"mtu (\d+)", run_tool("ip", "-o", "link", "show", "dev", outer))[0]
-    return outer, int(mtu)
+def find_outer_devices(addresses: Collection[str]) -> tuple[dict[str, str], int]:
+    """Return the device of each address, and the least MTU. A container that is down has none."""
+    listed = re.findall(r"(\S+) +inet ([\d.]+)", run_tool("ip", "-4", "-o", "address", "show"))
+    outer = {address: device for device, address in listed if address in addresses}
+    links = re.findall(r"^\d+: ([^:@]+).* mtu (\d+)", run_tool("ip", "-o", "link"), re.MULTILINE)
+    mtus = [int(mtu) for device, mtu in links if device in outer.values()]
+    return outer, min(mtus, default=_USUAL_MTU)
 
 
-def divert(address: str, outer: str) -> None:
+def divert(outer: Mapping[str, str]) -> None:
     """Send the packets to the tap's device, which must be up. Raises: RefusedError, OSError."""
     # An incoming packet reaches the device by being forwarded, which the kernel refuses once it has
     # found the packet's socket. And it comes back from a device that does not lead to its sender.
-    wanted = {f"conf/{outer}/forwarding": "1", "ip_early_demux": "0"}
+    wanted = {**{f"conf/{it}/forwarding": "1" for it in outer.values()}, "ip_early_demux": "0"}
     originals = {name: (_SETTINGS / name).read_text() for name in wanted}
     paths.write_whole(_CHANGES, json.dumps(originals))
     for name, value in {**wanted, f"conf/{DEVICE}/rp_filter": "2"}.items():
         (_SETTINGS / name).write_text(value)
 
-    incoming = [f"pref 0 iif {outer} to {address} ipproto tcp dport {it}" for it in _PORTS]
-    outgoing = [f"pref 2 iif lo from {address} ipproto tcp sport {it}" for it in _PORTS]
+    ends = [(address, ports) for address in outer for ports in _PORTS]
+    incoming = [f"pref 0 iif {outer[it]} to {it} ipproto tcp dport {ports}" for it, ports in ends]
+    outgoing = [f"pref 2 iif lo from {it} ipproto tcp sport {ports}" for it, ports in ends]
     commands = [
         # A loose reverse-path filter accepts nothing from a device without an address.
-        f"address add {address}/32 dev {DEVICE} scope host",
+        *(f"address add {address}/32 dev {DEVICE} scope host" for address in outer),
         f"route add default dev {DEVICE} table {_TABLE}",
         # The rule that delivers packets to this node comes first, and has to make room.
         "rule add pref 1 lookup local",

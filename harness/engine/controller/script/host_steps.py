@@ -236,7 +236,7 @@ class HostSteps:
     def _make_killable(self, argv: Sequence[str], parent: Sequence[str] = ()) -> Sequence[str]:
         """Return a command that dies with its node, if a fault at a message can kill that."""
         taps = self.cluster.taps
-        return (*parent, *taps.mark_command(argv)) if taps and taps.is_running() else argv
+        return taps.mark_command(argv, parent) if taps and taps.is_running() else argv
 
     def _await(self, step: AwaitCommand) -> Waiting[Answer]:
         if step.command not in self._commands:

@@ -60,6 +60,7 @@ class MessageSteps:
         # Which of several like nodes sends a message often differs from run to run.
         topology = self.cluster.topology
         parties = {node: ANY if len(topology.nodes) > 1 else node for node in topology.nodes}
+        parties |= recording.parties
         parties |= {node: name for name, role in topology.roles.items() for node in role.nodes}
         value = to_builtins(structs.replace(recording, parties=parties))
         return Answer(f"{len(recording.messages)} messages were recorded", value=value)
