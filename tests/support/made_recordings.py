@@ -9,6 +9,7 @@ from splitbrain.core import journal
 from splitbrain.core.crash_states import RECORDING_FILE, FileRecording, Layout
 from splitbrain.core.file_operations import FileOperation, FilePoint, FileRecord, InitialFile
 from splitbrain.core.journal import Complete, FaultEvent, FaultState, Header, Invoke, Phase
+from splitbrain.core.roles import ROLES
 from splitbrain.core.run import Plan
 from splitbrain.core.script import HISTORY_RESETS
 from splitbrain.engine.store.run_directory import RunDirectory
@@ -48,8 +49,13 @@ def fault(kind, effect, begun_ns, healed_ns):
     ]
 
 
-def survey(*records, requests=(), faults=(), resets_ns=(), lines=(), span_ns=None, **fields):
-    """Store a run and survey it. requests: when each write of a client began, and was answered."""
+def survey(
+    *records, requests=(), faults=(), resets_ns=(), lines=(), span_ns=None, roles=None, **fields
+):
+    """Store a run and survey it. requests: when each write of a client began, and was answered.
+
+    roles: if they are given, only the user's own daemons are surveyed.
+    """
     events = [Header(run="it"), Phase(name="setup", time_ns=SETUP_NS)]
     events += [Phase(name="main", time_ns=MAIN_NS), *faults]
     for begun_ns, ended_ns in requests:
@@ -59,8 +65,8 @@ def survey(*records, requests=(), faults=(), resets_ns=(), lines=(), span_ns=Non
     with tempfile.TemporaryDirectory() as folder:
         run = RunDirectory(Path(folder))
         run.write_plan(PLAN)
-        run.write_json("facts.json", {HISTORY_RESETS: [*resets_ns]})
+        run.write_json("facts.json", {HISTORY_RESETS: [*resets_ns], ROLES: roles or {}})
         run.journal_path.write_bytes(journal.MAGIC + b"".join(map(journal.encode, events)))
         if records or fields:
             run.write(RECORDING_FILE, msgspec.msgpack.encode(recording))
-        return survey_files(run.path, lines, span_ns)
+        return survey_files(run.path, lines, span_ns, only_own=roles is not None)

@@ -219,9 +219,9 @@ def read_sweep(folder: Path) -> Sweep:
     return msgspec.json.decode((folder / SWEEP_FILE).read_bytes(), type=Sweep)
 
 
-def list_sweeps(store: Path) -> Iterator[Sweep]:
-    """Yield the sweeps of a store that can be read, the latest first."""
-    files = store.glob(f"{SWEEPS}/*/{SWEEP_FILE}")
+def list_sweeps(store: Path, prefix: str = "") -> Iterator[Sweep]:
+    """Yield the sweeps of a store that can be read, the latest first. prefix: of their folders."""
+    files = store.glob(f"{SWEEPS}/{prefix}*/{SWEEP_FILE}")
     for file in sorted(files, key=lambda file: file.stat().st_mtime, reverse=True):
         with suppress(OSError, msgspec.MsgspecError):
             yield read_sweep(file.parent)

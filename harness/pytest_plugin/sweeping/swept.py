@@ -35,6 +35,7 @@ from splitbrain.pytest_plugin.suite_store import choose_index_store
 from splitbrain.pytest_plugin.sweeping import names
 from splitbrain.pytest_plugin.sweeping.progress import Progress
 from splitbrain.pytest_plugin.sweeping.served import name_by_position, name_function, name_in_file
+from splitbrain.search.sweep.files import Files
 from splitbrain.search.sweep.messages import Messages
 from splitbrain.search.sweep.processes import Isolation, Session
 from splitbrain.search.sweep.reuse import Reuse
@@ -162,7 +163,9 @@ def _make_request(item: pytest.Item, runners: list[Runner], plain_s: float) -> S
         make_command=partial(_make_command, item),
         plain_s=plain_s,
         accepted=accepted,
-        earlier=[it for it in list_sweeps(parent.parent) if it.test == mask_text(item.nodeid)],
+        earlier=[
+            it for it in list_sweeps(parent.parent, name) if it.test == mask_text(item.nodeid)
+        ],
         not_swept=not_swept,
         budget_s=config.getoption(names.BUDGET_OPTION),
         job_count=config.getoption(names.JOBS_OPTION),
@@ -187,6 +190,8 @@ def _select(item: pytest.Item, kind: str, system: object) -> tuple[Selection, li
     if names.OWN_CODE in given and isinstance(system, str) and catalog.is_builtin("system", system):
         selectors = [Messages.name if text == names.OWN_CODE else text for text in given]
         return Selection.parse(selectors), [f"the files of {system} itself: select files"]
+    if {*given} == {names.OWN_CODE}:
+        return Selection.parse(selectors, [Messages, partial(Files, only_own=True)]), []
     return selection, []
 
 

@@ -12,7 +12,7 @@ which that sort of crash would still leave them, since by then the most was ackn
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -20,6 +20,7 @@ from pathlib import Path
 import msgspec
 from msgspec import structs
 
+from splitbrain import catalog
 from splitbrain.core.crash_states import RECORDING_FILE, FileRecording, Layout
 from splitbrain.core.effects import Effect
 from splitbrain.core.evidence import Evidence, from_journal
@@ -27,6 +28,7 @@ from splitbrain.core.fault_history import fault_lives
 from splitbrain.core.file_operations import OUTSIDE
 from splitbrain.core.journal import Complete, Record
 from splitbrain.core.meanings import Meanings
+from splitbrain.core.roles import recorded_roles
 from splitbrain.core.run import Plan
 from splitbrain.core.script import read_history_resets
 from splitbrain.engine.store.run_directory import RunDirectory, load_run
@@ -139,9 +141,13 @@ class FileSurvey:
 
 
 def survey_files(
-    run: Path, lines: Lines = (), span_ns: tuple[int, int] | None = None
+    run: Path, lines: Lines = (), span_ns: tuple[int, int] | None = None, *, only_own: bool = False
 ) -> FileSurvey:
-    """Survey a stored run whose plan had `records_files`. span_ns: the only time to crash in."""
+    """Survey a stored run whose plan had `records_files`.
+
+    span_ns: the only time to crash in.
+    only_own: whether the roles that run an included system have no points.
+    """
     stored = load_run(run)
     assert stored.plan is not None
     journal = RunDirectory(run).read_journal()
@@ -155,14 +161,27 @@ def survey_files(
     elif recording.problem is not None:
         survey.not_swept.append(f"file operations: {recording.problem}")
     else:
-        moments = [*_select_moments(survey, span_ns)]
+        included = _list_included(survey) if only_own else {}
+        systems = sorted({*included.values()})
+        survey.not_swept += [f"the files of {name} itself: select files" for name in systems]
+        moments = [it for it in _select_moments(survey, span_ns) if it.node not in included]
         if any(moment.operation for moment in moments):
             survey.models = [CrashImages(record) for record in recording.records]
             _find_points(survey, moments, lines)
             _find_crashes(survey, moments)
-        _note_unseen(survey, span_ns)
+        _note_unseen(survey, span_ns, () if survey.points else included)
         survey.not_swept += _list_omissions(survey)
     return survey
+
+
+def _list_included(survey: FileSurvey) -> dict[str, str]:
+    """Return by node the included system that it runs."""
+    return {
+        node: role.system
+        for role in recorded_roles(survey.evidence.facts).values()
+        if role.system is not None and catalog.is_builtin("system", role.system)
+        for node in role.nodes
+    }
 
 
 def _select_moments(survey: FileSurvey, span_ns: tuple[int, int] | None) -> Iterator[Moment]:
@@ -284,12 +303,14 @@ def _find_crashes(survey: FileSurvey, moments: Sequence[Moment]) -> None:
                 survey.crashes.append(found)
 
 
-def _note_unseen(survey: FileSurvey, span_ns: tuple[int, int] | None) -> None:
+def _note_unseen(
+    survey: FileSurvey, span_ns: tuple[int, int] | None, spared: Collection[str]
+) -> None:
     """Name the writes that are no points. They are a gap if they hide some of the test's."""
     begin_ns, end_ns = span_ns or (survey.evidence.phase_start_ns("main") or 0, 1 << 63)
     lines: dict[str, str] = {}
     for record in survey.recording.records:
-        for it in record.unseen:
+        for it in () if record.node in spared else record.unseen:
             text = f"writes through {it.way}" + (f", as to {it.path}" if it.path else "")
             if not it.is_made_up_for:
                 text += ", and all file operations after the first of them"

@@ -42,7 +42,7 @@ _ONLY_START = "only the start was checked after a crash; pass after_crash to spl
 
 
 class Files:
-    """The `PointKind`."""
+    """The `PointKind`. only_own: whether to spare the roles that run an included system."""
 
     name = KIND
     slow_faults: Sequence[str] = (*ERRORS, NODE_CRASH)
@@ -50,7 +50,8 @@ class Files:
     recording_count = 1
     lets_tests_give_up = False
 
-    def __init__(self) -> None:
+    def __init__(self, *, only_own: bool = False) -> None:
+        self._only_own = only_own
         self._survey: FileSurvey
         self._screeners = Screeners()
         self._causes = Causes()
@@ -68,8 +69,8 @@ class Files:
     def survey(self, recordings: Sequence[Recording]) -> Survey:
         (recording,) = recordings
         notes: Notes = recording.value or Notes((), None, has_check=False)
-        survey = self._survey = survey_files(recording.run, notes.lines, notes.span_ns)
-        self._notes = notes
+        survey = survey_files(recording.run, notes.lines, notes.span_ns, only_own=self._only_own)
+        self._survey, self._notes = survey, notes
         trials = [Trial(fault=str(it.crash), point=it.point.name) for it in survey.crashes]
         faults = self.slow_faults if len(survey.recording.records) > 1 else ERRORS
         calls = [point.name for point in survey.points if survey.moments[point.name].point]

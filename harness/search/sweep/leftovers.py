@@ -16,12 +16,14 @@ from itertools import groupby
 
 from splitbrain.cluster.agent.network.conversation import list_words
 from splitbrain.cluster.message_index import Index, View
+from splitbrain.cluster.message_series import Exchange
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.tcp_messages import Message, Pattern, Point, Recording
 
 _SHORTEST_NEW_WORD = 6
 """Shorter ones come up by chance in binary data."""
 _DATABASE = re.compile(r"\bdatabase (\w+)")
+_LOGIN = re.compile(r"^user \S+ .*\bdatabase |SCRAM-SHA-|\bc=\S+,r=")
 _NO_EVIDENCE = "the test sends no key that is new in each run"
 
 type _Connection = tuple[str, int, str, int]
@@ -38,7 +40,7 @@ def find_leftover_readers(
     run = index.seen[len(index.seen) - len(on_used.messages) :]
     old_words = _collect_words(it for recording in on_new for it in recording.messages)
     new_connections = {*_list_new_connections(on_used.messages, old_words)}
-    own = [it for it in run if it.message.client == CLIENTS and not it.exchange.is_handshake]
+    own = [it for it in run if it.message.client == CLIENTS and not _is_opening(it.exchange)]
     new_words = _collect_words(it.message for it in own if not it.message.is_reply) - old_words
 
     has_new_step, last_reader = False, None
@@ -66,6 +68,12 @@ def _list_new_connections(run: Sequence[Message], old_words: set[str]) -> Iterat
         found = None if message.is_reply or message.after else _DATABASE.search(message.text)
         if found and len(found[1]) >= _SHORTEST_NEW_WORD and found[1] not in old_words:
             yield _get_connection(message)
+
+
+def _is_opening(exchange: Exchange) -> bool:
+    """Return whether an exchange only opens its connection. The nonce of a login is no new key."""
+    request = exchange.request
+    return exchange.is_handshake or request is None or bool(_LOGIN.search(request.text))
 
 
 def _find_message(index: Index, run: int, point: Point) -> Message | None:

@@ -204,3 +204,18 @@ def test_a_run_without_a_recording_says_why():
     assert not survey(problem="no tracer").gaps
     assert "too much" in survey(problem="too much", is_lost=True).gaps["files"]
     assert "the run has ended early" in survey().gaps["files"]
+
+
+def test_a_role_with_an_included_system_has_no_points_unless_it_is_asked_for():
+    roles = {"db": {"system": "postgres", "nodes": ["n1"]}, "api": {"nodes": ["n2"]}}
+    unseen = (Unseen("io_uring", "", position=1, at_ns=END_NS - 1),)
+    database, own = record(write(3000), unseen=unseen), record(write(4000), node="n2")
+
+    found = survey(database, own, roles=roles)
+    assert [point.source for point in found.points if point.name != "end"] == ["n2"]
+    assert "the files of postgres itself: select files" in found.not_swept
+    assert found.gaps, "the images of n2 need the files of n1 too"
+    assert {point.source for point in survey(database, own).points} == {"n1", "n2"}
+
+    found = survey(database, roles=roles)
+    assert (found.points, found.gaps) == ([], {})

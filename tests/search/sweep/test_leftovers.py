@@ -43,6 +43,7 @@ def find_readers(*lines, again=None, keys=KEYS):
         ("SET {key} paid", "GET {key}"),
         ("SET order {key}", "GET order > {key}"),
         ("HELLO three; SET {key} paid", "GET {key}"),
+        ("INSERT {key}", "user postgres database orders", "SELECT {key}"),
         ("INSERT {key}", "COMMIT", "Q 7 ROLLBACK"),
         ("PUSH jobs {key}", "worker: POP jobs", "GET {key}", "worker: ACK jobs"),
         ("user postgres database {key}", "CREATE TABLE orders", "SELECT all orders"),
@@ -71,6 +72,10 @@ def test_no_trial_before_a_read_of_old_data_gets_a_used_cluster(lines):
     readers = find_readers(*lines)
     assert len(readers) == len(lines)
     assert all(readers.values())
+
+
+def test_the_nonce_of_a_login_is_no_new_key():
+    assert all(find_readers("p SCRAM-SHA-256 n,,n=,r={key}; SELECT all orders").values())
 
 
 def test_a_key_from_the_import_is_not_new_on_a_kept_cluster():
