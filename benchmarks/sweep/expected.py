@@ -61,6 +61,7 @@ DEFECTS: Mapping[str, Sequence[Defect]] = {
     ),
     "test_huey.py::test_huey": (Defect("documented loss", "timeout", "@worker/.*(BRPOP|HMGET)"),),
     "test_alembic.py::test_alembic": (),
+    "test_django.py::test_django": (),
     "test_procrastinate.py::test_procrastinate": (
         Defect("job stays `doing`", "timeout", "@worker/.*finish_job"),
     ),

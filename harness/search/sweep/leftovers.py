@@ -22,8 +22,8 @@ from splitbrain.core.tcp_messages import Message, Pattern, Point, Recording
 
 _SHORTEST_NEW_WORD = 6
 """Shorter ones come up by chance in binary data."""
-_DATABASE = re.compile(r"\bdatabase (\w+)")
-_LOGIN = re.compile(r"^user \S+ .*\bdatabase |SCRAM-SHA-|\bc=\S+,r=")
+_DATABASE = re.compile(r"\buser \S+ database (\w+)")
+_LOGIN = re.compile(rf"{_DATABASE.pattern}|SCRAM-SHA-|\bc=\S+,r=")
 _NO_EVIDENCE = "the test sends no key that is new in each run"
 
 type _Connection = tuple[str, int, str, int]
@@ -63,9 +63,9 @@ def find_leftover_readers(
 
 
 def _list_new_connections(run: Sequence[Message], old_words: set[str]) -> Iterator[_Connection]:
-    """Yield those whose first words name a new database."""
+    """Yield those whose login names a new database."""
     for message in run:
-        found = None if message.is_reply or message.after else _DATABASE.search(message.text)
+        found = None if message.is_reply else _DATABASE.search(message.text)
         if found and len(found[1]) >= _SHORTEST_NEW_WORD and found[1] not in old_words:
             yield _get_connection(message)
 

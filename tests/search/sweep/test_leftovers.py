@@ -43,10 +43,10 @@ def find_readers(*lines, again=None, keys=KEYS):
         ("SET {key} paid", "GET {key}"),
         ("SET order {key}", "GET order > {key}"),
         ("HELLO three; SET {key} paid", "GET {key}"),
-        ("INSERT {key}", "user postgres database orders", "SELECT {key}"),
+        ("INSERT {key}", "/ > N; ) user postgres database orders", "SELECT {key}"),
         ("INSERT {key}", "COMMIT", "Q 7 ROLLBACK"),
         ("PUSH jobs {key}", "worker: POP jobs", "GET {key}", "worker: ACK jobs"),
-        ("user postgres database {key}", "CREATE TABLE orders", "SELECT all orders"),
+        ("/ > N; ) user postgres database {key}", "CREATE TABLE orders", "SELECT all orders"),
         ("job: user postgres database {key}; CREATE TABLE orders",),
     ],
 )

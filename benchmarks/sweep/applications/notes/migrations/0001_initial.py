@@ -1,0 +1,10 @@
+"""Creates the table."""
+
+from django.db import migrations, models
+
+
+class Migration(migrations.Migration):
+    operations = [
+        migrations.CreateModel("Note", [("id", models.BigAutoField(primary_key=True))]),
+        migrations.AddField("Note", "text", models.TextField(default="")),
+    ]
