@@ -52,6 +52,15 @@ def test_only_messages_count_that_begin_after_arming_and_are_of_the_named_client
     assert list_payloads(wire) == [b"GET ", b"a", b"GET b"]
 
 
+def test_a_trap_whose_message_another_has_caught_takes_the_next() -> None:
+    wire = Wire()
+    wire.arm("worker/server/PUT", is_reply=False)
+    wire.tap.arm("other", wire.tap.traps["it"].wanted)
+    for port in (1, 2, 3):
+        Link(wire, "worker", port).send(b"PUT %d" % port)
+    assert list_payloads(wire) == [b"PUT 3"]
+
+
 def test_a_held_message_is_passed_on_if_another_node_strikes() -> None:
     wire = Wire()
     first, second = Link(wire, "worker", 1), Link(wire, "worker", 2)

@@ -125,17 +125,19 @@ class Messages:
         on_used = values.pop() if recordings[-1].is_on_used_cluster else None
         found = find_points(values)
         points = [self._convert(point) for point in found.points]
+        used = find_leftover_readers(found.points, values, on_used) if on_used else ()
+        readers = {self._convert(point).name: reader for point, reader in used}
         trials = [
             Trial(fault=str(shape), point=point.name)
             for is_handshake in (False, True)  # those seldom find a defect
+            for is_quick in (True, False)
             for shape in _ORDER
             for point, original in zip(points, found.points, strict=True)
             if shape in original.shapes and original.is_handshake == is_handshake
+            if is_quick == (readers.get(point.name) == "")
         ]
         gaps = {name: text for value in values for name, text in value.gaps.items()}
-        readers = find_leftover_readers(found.points, values, on_used) if on_used else ()
-        by_name = {self._convert(point).name: reader for point, reader in readers}
-        return Survey(points, trials, found.notes, gaps, by_name)
+        return Survey(points, trials, found.notes, gaps, readers)
 
     def describe_point(self, fault: str, name: str) -> Point:
         pattern = Pattern.parse(name)

@@ -102,10 +102,10 @@ def test_it(cluster):
     project.run_pytest("--splitbrain-sweep=request-lost", exit_code=1)
     (sweep,) = list_sweeps(project.folder / "store")
     assert [(it.outcome, it.tries[0].is_on_used_cluster) for it in sweep.trials] == [
-        (Outcome.FAILED, False),
-        (Outcome.GAVE_UP, False),
         (Outcome.SURVIVED, True),
         (Outcome.GAVE_UP, True),
+        (Outcome.FAILED, False),
+        (Outcome.GAVE_UP, False),
     ]
     assert not sweep.omissions
 

@@ -89,7 +89,7 @@ class Trap:
             return False
         turn.counted_by.add(layer)
         self.counts[pair] += 1
-        return bool(self.counts[pair] == wanted["nth"])
+        return bool(self.counts[pair] >= wanted["nth"])  # another trap may have got the nth
 
 
 @dataclass(eq=False)
