@@ -33,7 +33,6 @@ class Progress:
         self._overwrites = self._terminal is not None and sys.stdout.isatty()
         self._has_status_line = False
         self._shown_s = time.monotonic()
-        self._trials_began_s: float | None = None
         self._shown_failures: set[tuple[str, str]] = set()
 
     def __enter__(self) -> Self:
@@ -47,9 +46,7 @@ class Progress:
     def is_interrupted(self) -> bool:
         return bool(self._interrupts)
 
-    def show(self, sweep: Sweep) -> None:
-        if sweep.trials and self._trials_began_s is None:
-            self._trials_began_s = time.monotonic()
+    def show(self, sweep: Sweep, left_s: float = 0.0) -> None:
         for finding in sweep.findings:
             failure = (finding.failure.symptom, finding.failure.line)
             if finding.accepted is None and failure not in self._shown_failures:
@@ -66,8 +63,8 @@ class Progress:
         done = len(sweep.trials) - sweep.counts.get(Outcome.NOT_TRIED, 0)
         counts = describe_counts(sweep, is_over=False)
         status = f"{done} of {len(sweep.trials)} trials: {counts}".removesuffix(": ")
-        if (left_s := self._estimate_rest_s(sweep, done)) is not None:
-            status += f"; about {duration_text(round(left_s) * NS_PER_S)} left"
+        if left_s:
+            status += f"; about {duration_text(max(1, round(left_s)) * NS_PER_S)} left"
         status = "stopping" if self._interrupts else status if sweep.trials else "recording"
         if self._overwrites:
             width = shutil.get_terminal_size().columns - 1
@@ -75,13 +72,6 @@ class Progress:
             self._has_status_line = True
         else:
             self._write_lines([f"  {status}"])
-
-    def _estimate_rest_s(self, sweep: Sweep, done: int) -> float | None:
-        """Go by the trials that have ended, or else by the test's first run."""
-        if self._trials_began_s is None or done == len(sweep.trials):
-            return None
-        each_s = (time.monotonic() - self._trials_began_s) / done if done else sweep.plain_s
-        return max(1.0, each_s * (len(sweep.trials) - done))
 
     def conclude(self, sweep: Sweep, folder: Path) -> None:
         """Show a sweep that has passed. pytest shows the others, among its failures."""

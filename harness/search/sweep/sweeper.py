@@ -19,6 +19,7 @@ from splitbrain.cluster.message_secrets import is_named_by_secret
 from splitbrain.engine.controller.background import in_background
 from splitbrain.engine.findings.accepted import AcceptedFinding, matches_trial
 from splitbrain.engine.report.page.sweep_page import render_sweep_page
+from splitbrain.engine.store.run_directory import RunDirectory
 from splitbrain.engine.store.sweep_file import (
     SWEEP_FILE,
     Outcome,
@@ -83,8 +84,8 @@ class Listener(Protocol):
 
     def is_interrupted(self) -> bool: ...
 
-    def show(self, sweep: Sweep) -> None:
-        """Take what is known so far."""
+    def show(self, sweep: Sweep, left_s: float = 0.0) -> None:
+        """Take what is known so far, and how long the rest will take if that is known."""
 
 
 class Sweeper:
@@ -102,8 +103,10 @@ class Sweeper:
         self._not_swept = [*request.not_swept]
         self._earlier = EarlierSweeps(request.earlier)
         self._make_command = partial(request.make_command, False)
+        self._may_reuse: set[int] = set()
+        """The trials that may have a used cluster."""
         self._reusing: set[int] = set()
-        """The trials that have not begun, and may have a used cluster."""
+        """Those of them that have not begun."""
         self._warnings: list[str] = []
 
     def sweep(self) -> Sweep:
@@ -126,13 +129,10 @@ class Sweeper:
     def _store(self, sweep: Sweep, *, has_page: bool) -> Sweep:
         """Write the result so that a kill cannot tear it, and return it without secrets."""
         sweep = mask_struct(sweep)
-        files = {SWEEP_FILE: msgspec.json.encode(sweep)}
+        folder = RunDirectory(self._request.folder)
+        folder.write(SWEEP_FILE, msgspec.json.encode(sweep))
         if has_page:  # it takes longer than a quick trial
-            files["report.html"] = render_sweep_page(sweep).encode(errors="replace")
-        for name, data in files.items():
-            unfinished = self._request.folder / f".{name}"
-            unfinished.write_bytes(data)
-            unfinished.replace(self._request.folder / name)
+            folder.write("report.html", render_sweep_page(sweep).encode(errors="replace"))
         return sweep
 
     def _record_and_try(self) -> str | None:
@@ -200,7 +200,8 @@ class Sweeper:
         """Choose the trials of a survey that may have a used cluster, before they are added."""
         trials, readers, reuse = survey.trials, survey.leftover_readers, self._request.reuse
         is_reusing = choose_reusing(trials, readers, reuse)
-        self._reusing.update(itertools.compress(itertools.count(len(self._trials)), is_reusing))
+        self._may_reuse.update(itertools.compress(itertools.count(len(self._trials)), is_reusing))
+        self._reusing = {*self._may_reuse}
         if reuse is not Reuse.NEW:
             why, each_s = baseline.why_not_kept, self._request.plain_s
             self._warnings += describe_cost(trials, is_reusing, readers, why, each_s)
@@ -208,6 +209,7 @@ class Sweeper:
     def _try_all(self, tries: Tries, job: Job) -> None:
         queue = TrialQueue(self._earlier.order(self._trials, self._points))
         sweep = self._describe(_UNFINISHED)
+        began_s, all_work_s = time.monotonic(), self._sum_work_s(tries, queue)
         with tries.opening_lanes() as lanes:
             while lanes.running_count or (queue.waiting and tries.may_begin()):
                 self._begin_tries(tries, lanes, queue, job)
@@ -225,9 +227,17 @@ class Sweeper:
                 queue.resume(is_idle=not lanes.running_count)
                 if self._is_hopeless():
                     queue.waiting.clear()
-                self._listener.show(sweep)
+                work_s = self._sum_work_s(tries, queue)
+                done_s = all_work_s - work_s
+                pace = (time.monotonic() - began_s) / done_s if done_s > 0 else 1.0
+                self._listener.show(sweep, work_s * pace)
         for index in queue.list_open():
             self._conclude(index)
+
+    def _sum_work_s(self, tries: Tries, queue: TrialQueue) -> float:
+        """Return what the open trials would take one after the other, going by the recordings."""
+        is_reusing = (index in self._may_reuse for index in queue.list_open())
+        return sum(tries.on_used_s if it else tries.on_new_s for it in is_reusing)
 
     def _begin_tries(self, tries: Tries, lanes: Lanes[Any], queue: TrialQueue, job: Job) -> None:
         """Begin those for which there is room. Only a trial's first may have a used cluster."""

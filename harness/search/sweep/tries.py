@@ -67,13 +67,13 @@ class Tries:
         self._is_interrupted = is_interrupted
         self._numbers = itertools.count(1)
         self._has_failed = threading.Event()
-        self._on_new_s = self._on_used_s = 0.0
+        self.on_new_s = self.on_used_s = 0.0
         """How long the longest run without a fault has taken, on a new and on a used cluster."""
         self._last_begin_s = -math.inf
 
     def is_stopped(self) -> bool:
         """Return whether the tries that are running must end."""
-        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self._on_new_s
+        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self.on_new_s
         is_overdue = time.monotonic() > max(self._until_s, self._last_begin_s + grace_s)
         return is_overdue or self._is_abandoned()
 
@@ -100,7 +100,7 @@ class Tries:
 
         def run(index: int) -> tuple[int, Testimony]:
             testimony, took_s = self._record(jobs[index], None)
-            self._on_new_s = max(self._on_new_s, took_s)
+            self.on_new_s = max(self.on_new_s, took_s)
             return index, testimony
 
         waiting = deque(range(len(jobs)))
@@ -117,7 +117,7 @@ class Tries:
         """Perform a job on a kept cluster, if there is one."""
         if (used := self.clusters.take_idle()) is None:
             return None
-        testimony, self._on_used_s = self._record(job, used)
+        testimony, self.on_used_s = self._record(job, used)
         return testimony
 
     def _record(self, job: Job, used: Cluster | None) -> tuple[Testimony, float]:
@@ -131,8 +131,8 @@ class Tries:
 
     def is_start_worthwhile(self, running_count: int, waiting_count: int) -> bool:
         """Return whether trials should start another cluster, and not wait for a kept one."""
-        left_s = waiting_count * self._on_used_s / running_count if running_count else math.inf
-        return max(left_s, time.monotonic() - self._last_begin_s) > self._on_new_s
+        left_s = waiting_count * self.on_used_s / running_count if running_count else math.inf
+        return max(left_s, time.monotonic() - self._last_begin_s) > self.on_new_s
 
     def prepare(
         self,

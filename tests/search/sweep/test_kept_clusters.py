@@ -8,7 +8,7 @@ from msgspec import structs
 
 from splitbrain.engine.store.sweep_file import PASSED, Outcome, Point, Trial, Try
 from splitbrain.search.sweep import job as jobs
-from splitbrain.search.sweep import selection, sweeper
+from splitbrain.search.sweep import selection, sweeper, tries
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.processes import Isolation
 from splitbrain.search.sweep.reuse import Reuse
@@ -67,7 +67,7 @@ class Process:
 def sweep(tmp_path, monkeypatch):
     """Returns the sweep, and what each of its clusters has done."""
 
-    def perform(results=None, readers=None, isolation=Isolation.FORK, **changes):
+    def perform(results=None, readers=None, isolation=Isolation.FORK, show=None, **changes):
         def start(_job):
             assert isolation is not Isolation.TURNS or not any(it.is_up for it in processes)
             processes.append(Process(results or {}))
@@ -87,7 +87,7 @@ def sweep(tmp_path, monkeypatch):
             plain_s=9.0,
             job_count=1,
         )
-        listener = Mock(is_interrupted=bool)
+        listener = Mock(is_interrupted=bool, show=show or Mock())
         result = sweeper.Sweeper(replace(request, **changes), listener).sweep()
         assert not any(it.is_up for it in processes)
         return result, [it.done for it in processes]
@@ -158,3 +158,17 @@ def test_a_test_that_cannot_pass_twice_gets_a_new_cluster_for_each_trial(sweep):
 def test_hosts_that_exist_once_are_freed_for_a_new_cluster(sweep):
     _, clusters = sweep(readers={"a": "", "c": ""}, isolation=Isolation.TURNS)
     assert clusters == ["--a.", "b", "c."]
+
+
+def test_the_time_left_allows_for_the_trials_that_need_a_new_cluster(sweep, monkeypatch):
+    def take_time(process, job, *arguments):
+        clock.now_s += 1 if process.done else 100
+        return perform(process, job, *arguments)
+
+    clock, perform = Mock(now_s=0.0, monotonic=lambda: clock.now_s), Process.perform
+    monkeypatch.setattr(Process, "perform", take_time)
+    for module in (sweeper, tries):
+        monkeypatch.setattr(module, "time", clock)
+    shown = []
+    sweep(readers={"a": "", "c": ""}, show=lambda it, left_s=0: shown.append((it.counts, left_s)))
+    assert next(left_s for counts, left_s in shown if counts.get(Outcome.SURVIVED) == 1) == 101
