@@ -75,12 +75,11 @@ def sweep(tmp_path, monkeypatch):
 
         processes = []
         kind = Kind(dict.fromkeys("abc", "") if readers is None else readers)
-        monkeypatch.setattr(selection, "KINDS", (lambda: kind,))
         monkeypatch.setattr(sweeper, "Processes", lambda *_: Mock(isolation=isolation, start=start))
         request = sweeper.SweepRequest(
             test="t.py::test_it",
             folder=tmp_path,
-            selection=selection.Selection.parse(["all"]),
+            selection=selection.Selection.parse(["all"], [lambda: kind]),
             isolations=[isolation],
             make_session=Mock(),
             make_command=lambda _has_other_id, trial: trial,

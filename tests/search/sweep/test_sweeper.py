@@ -81,12 +81,11 @@ def sweep(tmp_path, monkeypatch):
 
             return Mock(isolation=isolation, start=lambda _job: Mock(perform=run))
 
-        monkeypatch.setattr(selection, "KINDS", (lambda: kind,))
         monkeypatch.setattr(sweeper, "Processes", make_processes)
         request = sweeper.SweepRequest(
             test="t.py::test_it",
             folder=tmp_path,
-            selection=selection.Selection.parse([selector]),
+            selection=selection.Selection.parse([selector], [lambda: kind]),
             isolations=(Isolation.FORK, Isolation.TURNS),
             make_session=Mock(),
             make_command=lambda _has_other_id, trial: trial,
