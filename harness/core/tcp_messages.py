@@ -147,6 +147,9 @@ class Recording(msgspec.Struct, frozen=True):
     """What was not recorded and what to do, each under a name such as "n1/reboot"."""
     notes: tuple[str, ...] = ()
     """What was not recorded by the user's own choice."""
+    spared: tuple[Message, ...] = ()
+    """What else the test has asked, which gets no fault: its messages after `attempt()`, and its
+    looks at the files and logs of nodes. Those have no server, and the time of their end."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):

@@ -126,6 +126,8 @@ class Connection:
         """Those of the nodes for the test's own drivers. The block sets and closes them."""
         self.on_close: list[Callable[[], None]] = []
         """Functions that end what the test has begun in its own process."""
+        self.on_step: Callable[[ScriptStep], None] | None = None
+        """Is told of each step that has been taken."""
         self._simulated_run: str | None = None
         """The path of the run, if its time is simulated."""
         self._channel: Channel | None = None
@@ -216,6 +218,8 @@ class Connection:
         answer = self._ask(valid_step, line or find_calling_line(), unrepeatable)
         if self.addresses is not None:
             self.addresses.follow_step(step)
+        if self.on_step is not None:
+            self.on_step(step)
         if isinstance(step, AwaitFault | Heal):
             self.armed_faults.discard(step.fault)
         elif isinstance(step, AwaitArmed) and answer.status is StepStatus.DONE:

@@ -9,10 +9,19 @@ import msgspec
 from msgspec import structs
 
 from splitbrain.core.facets import CLIENTS
-from splitbrain.core.operating import AskHit, EndRecording, RecordMessages
+from splitbrain.core.operating import (
+    AskHit,
+    AwaitCommand,
+    BeginCommand,
+    EndRecording,
+    GetFile,
+    RecordMessages,
+    RunCommand,
+)
+from splitbrain.core.script import AwaitLog, ScriptStep, WatchLog
 from splitbrain.core.tcp_messages import HitSoFar, Message, Recording
 from splitbrain.pytest_plugin.steps import fault_parameters as parameters
-from splitbrain.pytest_plugin.steps.connection import Connection
+from splitbrain.pytest_plugin.steps.connection import Connection, find_calling_line
 from splitbrain.pytest_plugin.steps.faults import ActiveFault, ArmedFault, FaultCalls
 from splitbrain.pytest_plugin.steps.line_history import LineHistory
 
@@ -49,6 +58,36 @@ class MessageRecorder:
     _id: int
     _lines: LineHistory = field(default_factory=LineHistory, repr=False)
     _spared_ns: float = math.inf
+    _looks: list[Message] = field(default_factory=list, repr=False)
+    _texts: dict[int, str] = field(default_factory=dict, repr=False)
+    """By the id of a watch or a command that a later step waits for."""
+
+    def note_step(self, step: ScriptStep) -> None:
+        """Take note of a step that may have read what was on a node before the test."""
+        text = None
+        match step:
+            case WatchLog(skips_old_lines=False):
+                self._texts[step.id] = step.text
+            case BeginCommand():
+                text = self._texts[step.id] = " ".join(step.argv)
+            case AwaitLog(begun) | AwaitCommand(begun):
+                text = self._texts.get(begun)
+            case RunCommand():
+                text = " ".join(step.argv)
+            case GetFile():
+                text = step.path
+        if text is not None:
+            look = Message(
+                client=CLIENTS,
+                server="",
+                client_port=len(self._looks),
+                server_port=0,
+                is_reply=False,
+                text=f"look at {text}",
+                at_ns=time.monotonic_ns(),
+                line=find_calling_line(),
+            )
+            self._looks.append(look)
 
     def spare_clients(self) -> None:
         """Leave out the later messages of the clients. Those between nodes are still recorded."""
@@ -56,13 +95,16 @@ class MessageRecorder:
 
     def stop(self) -> Recording:
         self._lines.stop()
+        self._connection.on_step = None
         recording = msgspec.convert(self._connection.take(EndRecording(self._id)).value, Recording)
-        messages = [
-            self._add_line(message) if message.client == CLIENTS else message
-            for message in recording.messages
-            if message.client != CLIENTS or message.at_ns <= self._spared_ns
-        ]
-        return structs.replace(recording, messages=tuple(messages))
+        messages, spared = [], [*self._looks]
+        for message in recording.messages:
+            if message.client != CLIENTS:
+                messages.append(message)
+            else:
+                is_spared = message.at_ns > self._spared_ns
+                (spared if is_spared else messages).append(self._add_line(message))
+        return structs.replace(recording, messages=tuple(messages), spared=tuple(spared))
 
     def _add_line(self, message: Message) -> Message:
         line = self._lines.find(message.at_ns - message.error_ns, message.at_ns + message.error_ns)
@@ -115,4 +157,5 @@ class MessageCalls(FaultCalls):
         self._connection.take(step)
         recorder = MessageRecorder(self._connection, step.id)
         self._connection.on_close.append(recorder._lines.stop)  # noqa: SLF001
+        self._connection.on_step = recorder.note_step
         return recorder

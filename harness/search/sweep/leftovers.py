@@ -5,17 +5,20 @@ has lost the write. So the trial would pass with the bug there.
 
 The method: look for evidence that the test works on new data. It is recorded once more, on a
 cluster that it has already used. A word of its requests that no other recording has is *new*, as a
-random key is. A *step* is what the test sends from one line. It cannot read leftovers if it has a
-new word, if its connection is to a new database of PostgreSQL, or if it names nothing (COMMIT).
-A trial may have a used cluster if that holds for all steps from its point on.
+random key is. A *step* is what the test sends from one line, a command, or a look at a file or log.
+It cannot read leftovers if it has a new word, if its connection is to a new database of PostgreSQL,
+or if it names nothing (COMMIT). A trial may have a used cluster if that holds for all steps from
+its point on.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import groupby
 
+from msgspec import structs
+
 from splitbrain.cluster.agent.network.conversation import list_words
-from splitbrain.cluster.message_index import Index, View
+from splitbrain.cluster.message_index import Index, Seen, View
 from splitbrain.cluster.message_series import Exchange
 from splitbrain.core.facets import CLIENTS
 from splitbrain.core.tcp_messages import Message, Pattern, Point, Recording
@@ -36,6 +39,7 @@ def find_leftover_readers(
 
     Each is followed by why its trials may read leftovers, or by "" if they cannot.
     """
+    *on_new, on_used = map(_add_spared, (*on_new, on_used))
     index = Index([*on_new, on_used])
     run = index.seen[len(index.seen) - len(on_used.messages) :]
     old_words = _collect_words(it for recording in on_new for it in recording.messages)
@@ -44,7 +48,7 @@ def find_leftover_readers(
     new_words = _collect_words(it.message for it in own if not it.message.is_reply) - old_words
 
     has_new_step, last_reader = False, None
-    for _, of_step in groupby(own, lambda it: it.message.call_path or it.exchange):
+    for _, of_step in groupby(own, _identify_step):
         step = [it.message for it in of_step]
         if new_words & _collect_words(step) or new_connections >= {*map(_get_connection, step)}:
             has_new_step = True
@@ -62,12 +66,22 @@ def find_leftover_readers(
             yield point, "" if has_evidence else _NO_EVIDENCE
 
 
+def _add_spared(recording: Recording) -> Recording:
+    messages = sorted((*recording.messages, *recording.spared), key=lambda it: it.at_ns)
+    return structs.replace(recording, messages=tuple(messages))
+
+
 def _list_new_connections(run: Sequence[Message], old_words: set[str]) -> Iterator[_Connection]:
     """Yield those whose login names a new database."""
     for message in run:
         found = None if message.is_reply else _DATABASE.search(message.text)
         if found and len(found[1]) >= _SHORTEST_NEW_WORD and found[1] not in old_words:
             yield _get_connection(message)
+
+
+def _identify_step(seen: Seen) -> Hashable:
+    """A reply belongs to its request, even if the test has come to the next line meanwhile."""
+    return (seen.exchange.request or seen.message).call_path or seen.exchange
 
 
 def _is_opening(exchange: Exchange) -> bool:

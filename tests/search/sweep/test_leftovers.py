@@ -1,10 +1,15 @@
 """Which trials may have a cluster on which the test has already run."""
 
+from unittest.mock import Mock
+
+import msgspec
 import pytest
 
 from splitbrain.cluster.message_points import find_points
-from splitbrain.core.script import SourceLine
+from splitbrain.core.operating import AwaitCommand, BeginCommand, GetFile, RunCommand
+from splitbrain.core.script import AwaitLog, SourceLine, WatchLog
 from splitbrain.core.tcp_messages import Message, Recording
+from splitbrain.pytest_plugin.steps.messages import MessageRecorder
 from splitbrain.search.sweep.leftovers import find_leftover_readers
 
 KEYS = ("ghijklm", "hijklmn", "ijklmno", "jklmnop")
@@ -97,3 +102,50 @@ def test_a_step_before_the_point_does_not_matter():
 def test_a_point_of_only_the_first_run_needs_a_new_cluster():
     lines = ("LOAD script", "RUN {key}")
     assert find_readers(*lines, again=lines[1:]) == {"RUN": ""}
+
+
+@pytest.mark.parametrize(
+    ("make_steps", "may_read"),
+    [
+        (lambda _: [WatchLog(1, "done", skips_old_lines=False), AwaitLog(1, 9)], True),
+        (lambda key: [WatchLog(1, key, skips_old_lines=False), AwaitLog(1, 9)], False),
+        (lambda _: [WatchLog(1, "done"), AwaitLog(1, 9)], False),
+        (lambda _: [GetFile("db", "/done")], True),
+        (lambda key: [GetFile("db", f"/{key}")], False),
+        (lambda key: [RunCommand("db", ("check",), 9), RunCommand("db", (key,), 9)], True),
+        (lambda key: [RunCommand("db", ("check", key), 9)], False),
+        (lambda _: [BeginCommand("db", ("check",), 9, id=1), AwaitCommand(1, 9)], True),
+    ],
+)
+def test_a_look_at_a_node_is_a_read_too(make_steps, may_read):
+    def record_with_steps(key):
+        recorder = make_recorder(record(["PUSH {key}"], key))
+        for step in make_steps(key):
+            recorder.note_step(step)
+        return recorder.stop()
+
+    assert can_read_leftovers(*map(record_with_steps, KEYS)) == may_read
+
+
+@pytest.mark.parametrize(("read", "may_read"), [("GET done", True), ("GET {key}", False)])
+def test_a_read_after_an_attempt_is_no_point_but_may_meet_leftovers(read, may_read):
+    def record_with_attempt(key):
+        recorder = make_recorder(record(["PUSH {key}", read], key))
+        recorder._spared_ns = 1
+        recording = recorder.stop()
+        assert len(recording.messages) == 2
+        return recording
+
+    assert can_read_leftovers(*map(record_with_attempt, KEYS)) == may_read
+
+
+def make_recorder(recording):
+    connection = Mock(take=lambda _step: Mock(value=msgspec.to_builtins(recording)))
+    return MessageRecorder(connection, 1, Mock(find=lambda *_: None, find_path=lambda _: 0))
+
+
+def can_read_leftovers(*recordings):
+    *on_new, on_used = recordings
+    readers = find_leftover_readers(find_points(on_new).points, on_new, on_used)
+    (answer,) = {bool(why) for _, why in readers}
+    return answer

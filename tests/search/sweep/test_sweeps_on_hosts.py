@@ -110,6 +110,21 @@ def test_it(cluster):
     assert not sweep.omissions
 
 
+@pytest.mark.slow("CI has a sweep that old data cannot mislead, and what a recording notes")
+def test_an_old_line_of_a_log_hides_no_lost_job(project):
+    project.write("""
+def test_it(splitbrain):
+    with splitbrain.start(system=Shop, workload="none") as cluster:
+        with cluster.attempt():
+            call(cluster, f"PUSH jobs\\nPUSH {uuid.uuid4().hex}")
+        cluster.wait_for_log("job is done", timeout_s=5)
+""")
+    project.run_pytest("--splitbrain-sweep=request-lost@clients/store/PUSH.jobs*", exit_code=1)
+    assert [*project.read_outcomes().values()] == [Outcome.FAILED]
+    (sweep,) = list_sweeps(project.folder / "store")
+    assert not any(it.is_on_used_cluster for it in sweep.trials[0].tries)
+
+
 @pytest.mark.slow("CI has other sweeps of tests that give up")
 def test_an_attempt_spares_the_reads_after_it_but_not_the_worker(project):
     project.write("""
