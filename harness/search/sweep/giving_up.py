@@ -26,7 +26,9 @@ from splitbrain.core.errors import StepError, WaitTimeoutError
 
 _MISTAKES = (AssertionError, AttributeError, LookupError, NameError, TypeError, WaitTimeoutError)
 """Nobody reports a broken connection with these, whatever they were raised from."""
-_ERRNOS = frozenset({errno.ENOTCONN, errno.ECONNRESET, errno.ECONNREFUSED, errno.EPIPE})
+_ERRNOS = frozenset(
+    {errno.ENOTCONN, errno.ECONNRESET, errno.ECONNREFUSED, errno.EPIPE, errno.EHOSTUNREACH}
+)
 _CLASS_OF_DRIVER = re.compile(
     r"Connect(ion)?(Error|Exception|Fail|Lost|Loss|Closed|Reset|Refused|Dropped|DoesNotExist)"
     r"|Disconnect|Reconnect|(Network|Transport|RemoteProtocol|SSLEOF)Error|IncompleteRead"
@@ -39,7 +41,10 @@ _LOST_CONNECTION = re.compile(
     r"connection (to \S+ )?(was |is |already )?(reset|refused|closed|lost|aborted)|disconnected"
     r"|closed the connection|broken pipe|lost connection|ECONNRESET|ECONNREFUSED|socket hang up"
     r"|unexpected EOF|EOF detected|has gone away|terminating connection"
-    r"|system is (starting up|shutting down|in recovery|not yet accepting)",
+    r"|system is (starting up|shutting down|in recovery|not yet accepting)"
+    # A container that is down has neither an address nor a name.
+    r"|no route to host|host is unreachable|EHOSTUNREACH|failure in name resolution"
+    r"|name or service not known|no such host|getaddrinfo E",
     re.IGNORECASE,
 )
 _LOGIN_OR_POOL = re.compile(

@@ -87,6 +87,7 @@ def test_errors_of_sockets_and_drivers_count():
         catch(receive),
         EOFError(),
         OSError(errno.ENOTCONN, "Transport endpoint is not connected"),
+        OSError(errno.EHOSTUNREACH, "No route to host"),
         RpcError("StatusCode.UNAVAILABLE"),
         http.client.IncompleteRead(b""),
         OperationalError("server closed the connection"),
@@ -219,6 +220,20 @@ def test_in_last_words_the_class_of_a_driver_counts_whatever_its_message():
     assert is_text_of_connection_error("EOFError")
     assert not is_text_of_connection_error("ValueError: bad ConnectionError.name")
     assert not is_text_of_connection_error("psycopg.OperationalError: deadlock detected")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "OSError: [Errno 113] No route to host",
+        "socket.gaierror: [Errno -3] Temporary failure in name resolution",
+        "socket.gaierror: [Errno -2] Name or service not known",
+        "dial tcp: lookup db on 127.0.0.11:53: no such host",
+        "Error: getaddrinfo ENOTFOUND db",
+    ],
+)
+def test_a_container_that_is_down_has_neither_an_address_nor_a_name(text):
+    assert is_text_of_connection_error(text)
 
 
 def make_error(name, base, *arguments):
