@@ -3,7 +3,7 @@
 import struct
 
 import pytest
-from tapped_wire import MTU, Link, Wire
+from tapped_wire import ADDRESSES, MTU, Link, Wire
 
 from splitbrain.cluster.agent.network.conversation import PAUSE_NS
 from splitbrain.cluster.agent.network.message_tap import POLL_MARK
@@ -135,6 +135,17 @@ def test_the_harness_own_polls_are_neither_recorded_nor_struck_nor_replies() -> 
     poll.send(b"leader", is_reply=True)
     assert list_payloads(wire) == [b"STATUS", b"leader"]
     assert (wire.read_recording().messages, wire.tap.replied_ns) == ((), None)
+
+
+def test_a_service_that_is_neither_node_nor_client_is_left_alone() -> None:
+    wire = Wire()
+    wire.tap.clients = [ADDRESSES["clients"]]
+    wire.tap.record("all")
+    wire.arm("clients/server/stranger", is_reply=False)
+    for client in ("stranger", "worker", "clients"):
+        Link(wire, client, 40000).send(client.encode())
+    assert [it.text for it in wire.read_recording().messages] == ["worker", "clients"]
+    assert list_resets(wire) == set()
 
 
 def test_only_new_data_that_gets_out_to_the_clients_is_their_last_reply() -> None:

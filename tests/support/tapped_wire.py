@@ -12,6 +12,7 @@ from splitbrain.cluster.agent.network.tcp_segments import ACK, SEQUENCE_SPACE, S
 from splitbrain.core.tcp_messages import Message, Pattern, Recording
 
 ADDRESSES = {"server": "192.0.2.1", "worker": "192.0.2.2", "clients": "192.0.2.3"}
+ADDRESSES["stranger"] = "192.0.2.4"
 PORT = 7000
 MTU = 1500
 

@@ -49,7 +49,7 @@ from splitbrain.cluster.network import AgentNetwork
 from splitbrain.cluster.parallel import on_nodes
 from splitbrain.cluster.programs import run_tool
 from splitbrain.core.errors import SetupError, UsageError
-from splitbrain.core.host import SHARED, Topology
+from splitbrain.core.host import SHARED, Completed, Topology
 from splitbrain.core.system import DaemonSpec
 
 logger = logging.getLogger(__name__)
@@ -128,6 +128,22 @@ class Compose(AgentCluster[ContainerHost]):
         """Set variables for all containers; return False if they run already and get none."""
         super().set_environment(variables)
         return not self._attach
+
+    @override
+    def run_for_test(
+        self,
+        node: str,
+        argv: Sequence[str],
+        *,
+        timeout_s: float,
+        check: bool,
+        stdin: bytes = b"",
+        is_background: bool = False,
+    ) -> Completed:
+        """A test cannot know when a fault at a message kills a container, so allow for that."""
+        if self.taps is not None and self.taps.is_running() and not check:
+            return self.host(node).run_between_kills(argv, stdin, timeout_s)
+        return self.host(node).run(argv, stdin=stdin, timeout_s=timeout_s, check=check)
 
     def containers(self) -> Mapping[str, ContainerHost]:
         return {**self._other_hosts, **self._hosts}

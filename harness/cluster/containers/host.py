@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from splitbrain.cluster.agent.processes import ProcessId, has_mark, running
@@ -37,7 +38,9 @@ from splitbrain.util.polling import tries
 OUTPUT = "/dev/stdout"
 """The path of what a container writes to its standard streams."""
 _END_LIMIT_S = 10.0
+_BACK_LIMIT_S = 30.0
 _POLL_S = 0.05
+_KILLED = 128 + signal.SIGKILL
 _FIRST_ENGINE_STATUS = 125
 """An exit status of this or more may come from the engine instead of from the program.
 
@@ -180,6 +183,25 @@ class ContainerHost:
             stderr=errors,
             duration_s=time.monotonic() - began_s,
         )
+
+    def run_between_kills(self, argv: Sequence[str], stdin: bytes, timeout_s: float) -> Completed:
+        """Run a command as on a host, although the container may be killed at any moment.
+
+        It waits until the container is back. If it ends with the container, its status is that of
+        SIGKILL, whatever the engine reports. Raises: RemoteError.
+        """
+        is_back = any(self.is_up() for _ in tries(min(timeout_s, _BACK_LIMIT_S)))
+        pid = self.container.state.pid
+        try:
+            done = self.run(argv, stdin=stdin, timeout_s=timeout_s, check=False)
+        except RemoteError:
+            if not (is_back and _ends_soon(pid)):
+                raise
+            return Completed(
+                argv=tuple(argv), exit_status=_KILLED, stdout=b"", stderr=b"", duration_s=0.0
+            )
+        has_died = done.exit_status >= _FIRST_ENGINE_STATUS and _ends_soon(pid)
+        return replace(done, exit_status=_KILLED) if has_died else done
 
     def execute(
         self, program: str, environment: Mapping[str, str], limit_s: float

@@ -21,6 +21,7 @@ from splitbrain.cluster.containers.compose_file import ComposeFile
 from splitbrain.cluster.containers.host import ContainerHost
 from splitbrain.cluster.containers.services import is_job
 from splitbrain.cluster.taps import AgentTaps
+from splitbrain.core.errors import RemoteError
 from splitbrain.core.tcp_messages import Recording
 from splitbrain.core.value import Value
 
@@ -49,7 +50,8 @@ class ContainerTaps(AgentTaps):
             }
             for other in self._addresses:
                 if self._layers.on(other):
-                    ask(self._host(other), "tap", request)
+                    with suppress(RemoteError):  # it is restarting too, and gets them then
+                        ask(self._host(other), "tap", request)
 
     @override
     def mark_command(self, argv: Sequence[str], parent: Sequence[str]) -> Sequence[str]:

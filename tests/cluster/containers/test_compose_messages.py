@@ -69,10 +69,9 @@ def test_it(cluster):
         assert ask(cluster, "INCR lost") == b""
     assert ask(cluster, "INCR lost") == b":3\\r\\n"
 
-    for shape, status, count in [("request-lost", 1, 1), ("killed-after", 137, 2)]:
-        with cluster.message("app/db/incr", shape=shape, wait=False):
-            assert count_in_app(cluster, shape).exit_status == status
-        assert int(count_in_app(cluster, shape).stdout) == count
+    with cluster.message("app/db/incr", shape="request-lost", wait=False):
+        assert count_in_app(cluster, "lost").exit_status == 1
+    assert ask(cluster, "INCR lost") == b":4\\r\\n"
 """
 OFTEN = """
 from splitbrain.core.tcp_messages import Shape
@@ -83,13 +82,33 @@ def test_it(cluster):
         for shape in map(str, Shape):
             with cluster.message("app/db/incr", shape=shape, wait=False):
                 status = count_in_app(cluster, key + shape).exit_status
+                cluster.run("app", ["ls"])  # it waits until the container is back
             assert status == (137 if shape.startswith("killed") else 1)
             has_arrived = shape not in ("request-lost", "killed-before")
             assert int(count_in_app(cluster, key + shape).stdout) == 1 + has_arrived
 
     recorder = cluster.record_messages()
-    cluster.kill("db").heal()
+    cluster.kill("all").heal()
     assert "started again" in recorder.stop().gaps["db/reboot"]
+"""
+MOVED = """
+def test_it(cluster):
+    def read_address(node):
+        return cluster.run(node, "ip -4 -o address show eth0").stdout.split()[3]
+
+    before = {node: read_address(node) for node in cluster.nodes}
+    faults = [cluster.kill(node) for node in sorted(before, key=before.get, reverse=True)]
+    for fault in faults:  # the first to come back gets the lowest address
+        fault.heal()
+    assert read_address("app") == before["db"]
+    cluster.wait_until(lambda: cluster.run("app", "redis-cli -h db ping", check=False).stdout)
+    with cluster.message("app/db/incr", wait=False):
+        assert cluster.run("app", "redis-cli -h db incr it", check=False).exit_status == 1
+"""
+PING = """
+def test_it(splitbrain):
+    with splitbrain.start(system="containers", workload="none") as cluster:
+        ask(cluster, "PING")
 """
 WALLET = """
 services:
@@ -115,8 +134,8 @@ def test_top_up(splitbrain, store):
         with cluster.attempt():
             cluster.run("wallet", top_up)
         count = "llen" if store == "rpush" else "scard"
-        count_payments = lambda: cluster.run("db", ["redis-cli", "-e", count, account]).stdout
-        assert int(cluster.wait_until(count_payments, ignoring=Exception)) <= 1
+        read = f"until redis-cli -e {count} {account} > count; do sleep 1; done; cat count"
+        assert int(cluster.run("db", read).stdout) <= 1
 """
 
 
@@ -139,9 +158,19 @@ def test_messages_are_recorded_and_struck_in_every_network(engine):
     assert "1 passed in" in printed, printed
 
 
-@pytest.mark.slow("it restarts ten containers; CI has two of those kills")
+@pytest.mark.slow("it restarts ten containers; CI has one such kill")
 def test_one_cluster_takes_every_shape_again_and_again(engine):
     printed = run_pytest(engine, TWO_NETWORKS, CALLS + OFTEN)
+    assert "1 passed in" in printed, printed
+
+
+@pytest.mark.slow("CI has no time for one more project")
+@pytest.mark.containers("docker", only=True)
+def test_a_container_that_comes_back_with_another_address_is_still_seen(engine):
+    compose = WALLET.replace("image: wallet", "image: redis:7").replace("wallet", "app")
+    compose += "x-splitbrain: {nodes: [app, db]}\n"
+    compose += "networks: {default: {ipam: {config: [{subnet: 10.199.0.0/24}]}}}"
+    printed = run_pytest(engine, compose, CALLS + MOVED)
     assert "1 passed in" in printed, printed
 
 
@@ -151,7 +180,9 @@ def test_a_sweep_finds_a_retry_that_pays_twice(engine):
     printed = run_pytest(engine, WALLET, TOP_UP, "--splitbrain-sweep")
     assert "1 failed, 1 passed" in printed, printed
     assert "--splitbrain-sweep=reply-lost@wallet/db/rpush" in printed
-    for file in Path("store/sweeps").glob("*/sweep.json"):
+    files = [*Path("store/sweeps").glob("*/sweep.json")]
+    assert len(files) == 2
+    for file in files:
         sweep = json.loads(file.read_text())
         assert len({trial["fault"] for trial in sweep["trials"]}) == 5
         assert any("files" in line for line in sweep["not_swept"])
@@ -161,14 +192,12 @@ def test_a_sweep_finds_a_retry_that_pays_twice(engine):
 def test_a_guess_of_the_nodes_does_not_let_a_sweep_pass(engine):
     compose = TWO_NETWORKS.replace("x-splitbrain: {nodes: [app, db]}", "")
     compose = compose.replace("monitor", "dashboard")
-    tests = CALLS + "def test_it(cluster):\n    ask(cluster, 'PING')"
-    printed = run_pytest(engine, compose, tests, "--splitbrain-sweep=reply-lost")
-    assert "1 failed" in printed, printed
-    assert "x-splitbrain" in printed
+    printed = run_pytest(engine, compose, CALLS + PING, "--splitbrain-sweep=reply-lost")
+    assert "unknown: not checked: services" in printed, printed
+    assert "no nodes: dashboard; name the nodes" in printed, printed
 
 
 @pytest.mark.slow("CI has no time for one more project")
 def test_a_sweep_of_files_is_refused(engine):
-    tests = CALLS + "def test_it(cluster):\n    pass"
-    printed = run_pytest(engine, TWO_NETWORKS, tests, "--splitbrain-sweep=messages,files")
+    printed = run_pytest(engine, TWO_NETWORKS, CALLS + PING, "--splitbrain-sweep=messages,files")
     assert "not swept: the files of containers cannot be swept" in printed, printed
