@@ -51,8 +51,11 @@ _ISOLATIONS = {
 """For each kind of cluster that can be swept. Only embedded hosts fit into a private network."""
 _NO_FILES = "the files of containers"
 _STRICT_XPASS = "[XPASS(strict)] "
-_UNNEEDED_FLAG = re.compile(rf"-[qvx]+|--quiet|--verbose|--exitfirst|--|{names.OPTION}(=.*)?")
-_UNNEEDED_WITH_VALUE = (names.BUDGET_OPTION, names.JOBS_OPTION, "--junitxml", "--junit-xml", "-k")
+_UNNEEDED_FLAG = re.compile(rf"-[qvx]+|-n\w+|--quiet|--verbose|--exitfirst|--|{names.OPTION}(=.*)?")
+_UNNEEDED_WITH_VALUE = (
+    *(names.BUDGET_OPTION, names.JOBS_OPTION, "--junitxml", "--junit-xml", "-k"),
+    *("-n", "--numprocesses", "--dist"),
+)
 
 
 def run_and_sweep(item: pytest.Item, nextitem: pytest.Item | None, runners: list[Runner]) -> None:
@@ -249,7 +252,7 @@ def _make_command(item: pytest.Item, has_other_id: bool, trial: str) -> str:
 
 
 def drop_unneeded_options(options: list[str]) -> list[str]:
-    """Return the options without the common ones that only select, limit or report."""
+    """Return the options without the common ones that only select, distribute or report."""
     kept = []
     words = iter(options)
     for word in words:

@@ -11,6 +11,7 @@ from splitbrain.pytest_plugin.sweeping.swept import drop_unneeded_options
         "-q -xvv --verbose --splitbrain-sweep=files --",
         "--splitbrain-sweep-for 20s --splitbrain-sweep-jobs=2",
         "--junitxml report.xml -k wallet",
+        "-n 2 -nauto --numprocesses=4 --dist loadfile",
     ],
 )
 def test_options_that_select_limit_or_report_are_dropped(unneeded):
