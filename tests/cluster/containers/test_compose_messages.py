@@ -30,6 +30,7 @@ services:
 """
 CALLS = """
 import socket
+import subprocess
 
 import pytest
 
@@ -98,6 +99,7 @@ def test_it(cluster):
 
     before = {node: read_address(node) for node in cluster.nodes}
     faults = [cluster.kill(node) for node in sorted(before, key=before.get, reverse=True)]
+    cluster.wait_until(lambda: not subprocess.check_output(["docker", "ps", "--quiet"]))
     for fault in faults:  # the first to come back gets the lowest address
         fault.heal()
     assert read_address("app") == before["db"]
