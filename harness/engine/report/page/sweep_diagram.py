@@ -44,7 +44,7 @@ MARKS = {
     Outcome.FAILED: Mark("failed", "✗", "failed"),
     Outcome.FLAKY: Mark("doubtful", "~", "flaky"),
     Outcome.UNKNOWN: Mark("doubtful", "?", "unknown"),
-    Outcome.NOT_REACHED: Mark("left-out", "∅", "not reached"),
+    Outcome.NOT_REACHED: Mark("doubtful", "∅", "not reached"),
     Outcome.NOT_TRIED: Mark("left-out", "·", "not tried"),
     Outcome.SKIPPED: Mark("left-out", "…", "skipped"),
 }
@@ -93,16 +93,16 @@ def describe_try(attempt: Try) -> Mapping[str, object]:
         "text": UNICODE.text(attempt.text or attempt.remark, TEXT_LIMIT),
         "line": UNICODE.text(attempt.line, TEXT_LIMIT),
         "may_be_slowness": attempt.was_overloaded and attempt.symptom == "timeout",
-        "page": _link(attempt.run and f"{attempt.run}/{PAGE}"),
-        "output": _link(attempt.output),
-        "files": _link(attempt.files),
+        "page": make_link(attempt.run and f"{attempt.run}/{PAGE}"),
+        "output": make_link(attempt.output),
+        "files": make_link(attempt.files),
         "after": UNICODE.text(attempt.remark if attempt.text else "", TEXT_LIMIT),
         "proof": UNICODE.text(attempt.confirmation, TEXT_LIMIT),
         "replay": UNICODE.text(attempt.replay),
     }
 
 
-def _link(path: str | None) -> str | None:
+def make_link(path: str | None) -> str | None:
     """Return a relative URL, which can name neither a scheme nor a host."""
     return f"./{quote(path, errors='replace')}" if path else None
 

@@ -13,17 +13,19 @@ from splitbrain.engine.report.page.sweep_diagram import (
     describe_try,
     draw_diagrams,
     list_counts,
+    make_link,
     name_fault,
     write_lane_styles,
 )
 from splitbrain.engine.report.sweep_text import (
-    describe_omission,
     explain_doubt,
     find_window_ends,
     name_parties,
 )
 from splitbrain.engine.store.sweep_file import Finding, Omission, Sweep
-from splitbrain.util.plurals import count_text
+from splitbrain.util.plurals import count_text, first_few
+
+_NAMED_TRIALS = 8
 
 
 def render_sweep_page(sweep: Sweep) -> str:
@@ -57,7 +59,10 @@ def _describe_omission(omission: Omission) -> Mapping[str, object]:
     accepted = omission.accepted
     return {
         "name": UNICODE.text(omission.name, TEXT_LIMIT),
-        "text": UNICODE.text(describe_omission(omission), TEXT_LIMIT),
+        "symptom": UNICODE.text(omission.symptom, TEXT_LIMIT),
+        "text": UNICODE.text(omission.text, TEXT_LIMIT),
+        "subjects": UNICODE.text(first_few(omission.subjects, _NAMED_TRIALS)),
+        "output": make_link(omission.output),
         "accepted": None if accepted is None else UNICODE.text(accepted, TEXT_LIMIT),
     }
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec import structs
 
 from splitbrain.engine.report.page.sweep_page import render_sweep_page
-from splitbrain.engine.store.sweep_file import Finding, Outcome, Point, Sweep, Trial, Try
+from splitbrain.engine.store.sweep_file import Finding, Omission, Outcome, Point, Sweep, Trial, Try
 
 MARKUP = '"></style><img src=x onerror=alert(1)>\x1b\udc80'
 FAILURE = Try(
@@ -113,6 +113,15 @@ def test_a_failure_that_is_not_repeated_has_no_rate():
 def test_a_sweep_without_points_says_why():
     words = read_words(Sweep(test="test_pay", problem="the test sent no message"))
     assert "unknown Sweep of test_pay the test sent no message" in words
+
+
+def test_an_omission_says_what_to_do_and_links_to_its_output():
+    omission = Omission(
+        name="unknown-1", symptom="unknown", subjects=["a", "b"], text="wait", output="tries/1/out"
+    )
+    sweep = structs.replace(make_sweep(2), omissions=[omission])
+    assert "Not checked unknown unknown-1 wait a, b output" in read_words(sweep)
+    assert 'href="./tries/1/out"' in render_sweep_page(sweep)
 
 
 def test_an_accepted_finding_has_its_reason():
