@@ -67,12 +67,16 @@ class ContainerTaps(AgentTaps):
                 gaps["ipv6"] = "messages over IPv6 were not seen: remove `enable_ipv6`"
 
         services = self._file.content["services"]
-        others = [it for it in services if it not in self._addresses and not is_job(it, services)]
-        text = f"the messages of services that are no nodes: {', '.join(others)}"
+        others = ", ".join(
+            it for it in services if it not in self._addresses and not is_job(it, services)
+        )
         if others and self._file.names_nodes:
-            notes.append(text)
+            notes.append(f"the messages of services that are no nodes: {others}")
         elif others:  # a guess excuses nothing
-            gaps["services"] = f"{text}; name the nodes, as in `x-splitbrain: {{nodes: [api, db]}}`"
+            gaps["services"] = (
+                f"the nodes were guessed, and so the messages of {others} were not seen: "
+                f"add `x-splitbrain: {{nodes: [{', '.join(self._addresses)}, {others}]}}`"
+            )
 
         # Services such as db1 and db2 may swap their parts from run to run, and others do not.
         stems = {node: re.sub(r"\d+", "", node) for node in self._addresses}

@@ -79,6 +79,8 @@ from splitbrain.core.tcp_messages import Shape
 
 
 def test_it(cluster):
+    # The command of a test on another cluster, which the agents of containers can see.
+    other = subprocess.Popen(["cat"], stdin=subprocess.PIPE, env={"SPLITBRAIN_DAEMON": "command"})
     for key in "abc":
         for shape in map(str, Shape):
             with cluster.message("app/db/incr", shape=shape, wait=False):
@@ -87,6 +89,8 @@ def test_it(cluster):
             assert status == (137 if shape.startswith("killed") else 1)
             has_arrived = shape not in ("request-lost", "killed-before")
             assert int(count_in_app(cluster, key + shape).stdout) == 1 + has_arrived
+            assert other.poll() is None
+    other.communicate()
 
     recorder = cluster.record_messages()
     cluster.kill("all").heal()
@@ -196,7 +200,7 @@ def test_a_guess_of_the_nodes_does_not_let_a_sweep_pass(engine):
     compose = compose.replace("monitor", "dashboard")
     printed = run_pytest(engine, compose, CALLS + PING, "--splitbrain-sweep=reply-lost")
     assert "unknown: not checked: services" in printed, printed
-    assert "no nodes: dashboard; name the nodes" in printed, printed
+    assert "add `x-splitbrain: {nodes: [app, db, dashboard]}`" in printed, printed
 
 
 @pytest.mark.slow("CI has no time for one more project")
