@@ -53,21 +53,32 @@ def count_in_app(cluster, key):
     return cluster.run("app", ["redis-cli", "-h", "second-db", "incr", key], check=False)
 """
 SHAPES = """
+from splitbrain.cluster.containers.taps import ContainerTaps
+
+
+def strike_late(taps, layer, node, strike=ContainerTaps.strike):
+    taps._container_host(node).await_end()  # the engine has removed the network by then
+    return strike(taps, layer, node)
+
+
 def test_it(cluster):
     recorder = cluster.record_messages()
     polls = ask(cluster, "GET polls")
     cluster.wait_until(lambda: ask(cluster, "GET polls") != polls)
     count_in_app(cluster, "recorded")
     recording = recorder.stop()
-    assert {it.client for it in recording.messages} == {"clients", "app"}
+    assert {it.client for it in recording.messages if "incr" in it.text} == {"app"}
+    assert {it.client for it in recording.messages if "GET" in it.text} == {"clients"}
     found = find_points([recording])
     assert "app/db/incr.recorded" in [point.name for point in found.points]
     assert "monitor" in found.notes[0] and not recording.gaps
 
     with cluster.message("clients/db/INCR", wait=False), pytest.raises(ConnectionResetError):
         ask(cluster, "INCR lost")
-    with cluster.message("clients/db/INCR", shape="server-killed", wait=False):
-        assert ask(cluster, "INCR lost") == b""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ContainerTaps, "strike", strike_late)
+        with cluster.message("clients/db/INCR", shape="server-killed", wait=False):
+            assert ask(cluster, "INCR lost") == b""
     assert ask(cluster, "INCR lost") == b":3\\r\\n"
 
     with cluster.message("app/db/incr", shape="request-lost", wait=False):
