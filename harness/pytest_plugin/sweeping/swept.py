@@ -182,7 +182,7 @@ def _select(item: pytest.Item, kind: str, system: object) -> tuple[Selection, li
 
     if kind == "compose":
         try:
-            return Selection.parse(selectors, [Messages]), [_NO_FILES] * (ALL in selectors)
+            return Selection.parse(selectors, Messages.name), [_NO_FILES] * (ALL in selectors)
         except UsageError:
             raise UsageError(f"{_NO_FILES} cannot be swept", advice="select messages") from None
     if names.OWN_CODE in given and isinstance(system, str) and catalog.is_builtin("system", system):

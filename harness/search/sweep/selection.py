@@ -1,6 +1,6 @@
 """Reads the value of `--splitbrain-sweep`, which selects kinds, faults or single trials."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from splitbrain.core.errors import UsageError
@@ -19,15 +19,13 @@ class Selection:
     """Patterns for the names of trials, each as FAULT@POINT."""
 
     patterns: Sequence[str]
-    offered: Sequence[Callable[[], PointKind]] = KINDS
-    """The kinds that the test's cluster allows."""
+    only: str | None = None
+    """The name of a kind, if the test's cluster allows no other."""
 
     @classmethod
-    def parse(
-        cls, texts: Iterable[str], offered: Sequence[Callable[[], PointKind]] = KINDS
-    ) -> Selection:
+    def parse(cls, texts: Iterable[str], only: str | None = None) -> Selection:
         """Each text has selectors, separated by commas. Raises: UsageError."""
-        kinds = [make() for make in offered]
+        kinds = _create_all(only)
         faults = [fault for kind in kinds for fault in kind.faults]
         groups = {it.name: [f for f in it.faults if f not in it.slow_faults] for it in kinds}
         groups[ALL] = groups["*"] = [fault for usual in groups.values() for fault in usual]
@@ -43,7 +41,7 @@ class Selection:
             else:
                 patterns += [f"{fault}@{point or '*'}" for fault in groups.get(name, [name])]
 
-        selection = cls(patterns, offered)
+        selection = cls(patterns, only)
         for kind in kinds:
             selection.narrow(kind, Survey([], []))  # refuses a malformed name
         return selection
@@ -55,7 +53,7 @@ class Selection:
 
     def create_kinds(self) -> list[PointKind]:
         faults = {pattern.partition("@")[0] for pattern in self.patterns}
-        kinds = [make() for make in self.offered]
+        kinds = _create_all(self.only)
         return [kind for kind in kinds if not faults.isdisjoint(("*", *kind.faults))]
 
     def narrow(self, kind: PointKind, survey: Survey) -> Survey:
@@ -81,3 +79,8 @@ class Selection:
                     points.append(point)
                 trials.append(Trial(fault=fault, point=point.name))
         return Survey(points, trials, not_swept, survey.gaps)
+
+
+def _create_all(only: str | None) -> list[PointKind]:
+    kinds = (make() for make in KINDS)
+    return [kind for kind in kinds if only in (None, kind.name)]
