@@ -115,7 +115,7 @@ class Notebook(sb.System):
                 argv=argv,
                 data_dirs=(DATA,),
                 ready_port=PORT,
-                ready_timeout_s=8,
+                ready_timeout_s=8 * topology.pace,
                 restarts=self.restarts,
             )
         ]
