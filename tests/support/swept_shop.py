@@ -96,4 +96,6 @@ def call(cluster, request):
     """Send one request to the store, on a new connection."""
     with socket.create_connection((cluster.address(cluster.nodes[0]), PORT), timeout=30) as store:
         store.sendall(f"{request}\n".encode())
-        return store.recv(99).decode().strip()
+        if not (reply := store.recv(99)):
+            raise ConnectionError("the store has closed the connection")
+        return reply.decode().strip()
