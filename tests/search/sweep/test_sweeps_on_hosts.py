@@ -49,7 +49,7 @@ def test_without_a_cluster(splitbrain):
     assert "1 fails in 1 window" in swept.find("failure").get("message")
     assert plain.find("failure") is None
     (folder,) = (project.folder / "store" / "sweeps").iterdir()
-    assert len([*folder.rglob("result.json")]) == 1
+    assert len([*folder.rglob("result.json")]) == 2  # of the kept cluster, and of a new one
 
     repeat = re.search(r"^  repeat (.*)", output, re.MULTILINE)[1]
     assert "1 trial: 1 fails" in project.run(repeat, 1)
