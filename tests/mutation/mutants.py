@@ -1,8 +1,6 @@
 """Draws mutants at random from all that Cosmic Ray can make of some files."""
 
-import ast
 import random
-import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,8 +10,11 @@ from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
 from cosmic_ray.operators.operator import Operator
 from equivalents import Change
+from normal_form import find_mask_names, normalize
 
 _PUNCTUATION = frozenset("()[]{},.:=")
+_DECLARING = ("checkers", "harness")
+"""The folders that declare the fields and functions which the mutated code uses."""
 
 
 @dataclass(frozen=True)
@@ -35,18 +36,20 @@ class Mutant:
 
 
 def drawn(paths: Sequence[Path], seed: int) -> Iterator[Mutant]:
-    """Yield all mutants in random order, except those that do not compile or only change a type."""
+    """Yield mutants in random order, except those that do not compile or keep the normal form."""
     classes = map(plugins.get_operator, sorted(plugins.operator_names()))
     operators = [operator() for operator in classes if not operator.arguments()]
     places = [(path, *place) for path in paths for place in _places(path, operators)]
     random.Random(seed).shuffle(places)
+    sources = (path for folder in _DECLARING for path in Path(folder).rglob("*.py"))
+    mask_names = find_mask_names(map(Path.read_text, sources))
     unchanged: dict[Path, str | None] = {}
     for path, operator, occurrence, line in places:
         original = path.read_text()
         source = mutate_code(original, operator, occurrence)
         if path not in unchanged:
-            unchanged[path] = _behaviour(original)
-        if source is not None and _behaviour(source) not in (None, unchanged[path]):
+            unchanged[path] = normalize(original, mask_names)
+        if source is not None and normalize(source, mask_names) not in (None, unchanged[path]):
             yield Mutant(path, line, _kind(operator), source)
 
 
@@ -69,19 +72,3 @@ def _places(path: Path, operators: Sequence[Operator]) -> Iterator[tuple[Operato
         starts = (start for node in suitable for start, _ in operator.mutation_positions(node))
         for occurrence, (line, _) in enumerate(starts):
             yield operator, occurrence, line
-
-
-def _behaviour(source: str) -> str | None:
-    """Return a source's syntax tree without its types; None if it does not compile."""
-    try:
-        with warnings.catch_warnings(action="ignore"):
-            compile(source, "mutant", "exec")
-    except SyntaxError:
-        return None
-    tree = ast.parse(source)
-    for node in ast.walk(tree):
-        for field in {"annotation", "bound", "returns"}.intersection(node._fields):
-            setattr(node, field, None)
-        if isinstance(node, ast.TypeAlias):
-            node.value = ast.Constant(None)
-    return ast.dump(tree)
