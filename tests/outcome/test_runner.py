@@ -160,11 +160,11 @@ def test_a_block_needs_a_valid_run_or_all_expected_anomalies(runner, runs, expec
         assert not getattr(raised.value, "pytrace", False)
 
 
-def test_a_run_is_set_aside_by_any_equal_path(runner):
-    runner.run()
-    (entry,) = runner.recording.entries
-    runner.recording.set_aside(Path(entry.path, "."))
-    assert [entry.is_set_aside for entry in runner.recording.entries] == [True]
+def test_a_run_is_set_aside_by_any_equal_path_and_no_other_run_with_it(runner):
+    for _ in range(3):
+        runner.run()
+    runner.recording.set_aside(Path(runner.recording.entries[1].path, "."))
+    assert [entry.is_set_aside for entry in runner.recording.entries] == [False, True, False]
 
 
 def test_the_run_of_a_test_that_has_failed_by_itself_is_set_aside(runner):

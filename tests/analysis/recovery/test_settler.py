@@ -6,9 +6,12 @@ from unittest.mock import Mock
 import pytest
 
 from splitbrain.engine.controller.final.settler import SettleOutcome, Settler
+from splitbrain.engine.controller.optional_probes import GaveUpError
 
 
-def settle(report, *, limit_s=60, patience_s=None, pace=1, down_from_s=1000, stopped_s=0):
+def settle(
+    report, *, limit_s=60, patience_s=None, pace=1, down_from_s=1000, stopped_s=0, is_ended=False
+):
     """Return the seconds waited and the outcome. report: what `unsettled` says at each second."""
     clock = SimpleNamespace(s=0)
 
@@ -23,7 +26,7 @@ def settle(report, *, limit_s=60, patience_s=None, pace=1, down_from_s=1000, sto
     run.probes.watch = getattr
     run.cluster.topology.without.return_value = Mock(pace=pace)
     run.experiment.patience_s = patience_s
-    run.control.stopped = False
+    run.control.stopped = is_ended
     run.cannot_settle = lambda: clock.s >= down_from_s
     outcome = Settler(run).settle("it did not settle")
     return clock.s, outcome
@@ -65,3 +68,16 @@ def test_a_shrinking_backlog_gets_four_more_bounds_while_it_shrinks(until_s, wai
 def test_the_others_get_three_seconds_once_a_daemon_stays_down(pace, waited_s):
     outcome = SettleOutcome(has_settled=False, reason="busy")
     assert settle(lambda _: "busy", down_from_s=7, pace=pace) == (waited_s, outcome)
+
+
+def test_a_run_that_is_ended_does_not_wait():
+    outcome = SettleOutcome(has_settled=False, reason="busy")
+    assert settle(lambda _: "busy", is_ended=True) == (0, outcome)
+
+
+@pytest.mark.parametrize(("is_explained", "reason"), [(True, None), (False, "no answer")])
+def test_a_probe_that_gives_up_means_unsettled_unless_that_is_explained(is_explained, reason):
+    error = GaveUpError("no answer")
+    error.is_explained = is_explained
+    outcome = SettleOutcome(has_settled=is_explained, reason=reason)
+    assert settle(Mock(side_effect=error)) == (0, outcome)
