@@ -283,7 +283,8 @@ class _ObjectivesCheck:
             samples=len(requests),
             min_samples=min_samples,
         )
-        return self._report("high-latency", text, slow.rows[np.argsort(-slow.latency_ns)], timing)
+        slowest_first = slow.rows[np.argsort(-slow.latency_ns, kind="stable")]
+        return self._report("high-latency", text, slowest_first, timing)
 
     def _check_outage(self, limit_s: float) -> _Judgement:
         """Check the outages that begin in the period. The last one is followed to its end."""
@@ -396,7 +397,7 @@ class _ObjectivesCheck:
             min_samples=max(MIN_SAMPLES, math.ceil(2 * (DEVIATIONS / shortfall) ** 2)),
         )
         requests = meter.find_requests(period)
-        slowest_first = requests.rows[np.argsort(-requests.latency_ns)]
+        slowest_first = requests.rows[np.argsort(-requests.latency_ns, kind="stable")]
         return share, self._report("low-throughput", text, slowest_first, timing)
 
     def _report(self, name: str, text: str, rows: Integers, timing: Timing | None) -> Attainment:

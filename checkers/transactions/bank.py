@@ -182,7 +182,7 @@ class _BalanceReads:
         read = self._read(number)
         if self.results[self.code[number]] is None:
             return f"{Phrases().describe(read)}, and not a whole number for each account", [read]
-        others = ", ".join(self.get_balances(number).keys() - self.opening.keys())
+        others = ", ".join(sorted(self.get_balances(number).keys() - self.opening.keys()))
         accounts = ", ".join(self.opening) or "none"
         return f"{Phrases().name(read)} found the unknown account {others}, not {accounts}", [read]
 

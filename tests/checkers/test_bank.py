@@ -74,6 +74,12 @@ def test_wrong_accounts() -> None:
     assert names(judge(read(0, 1, 5, 5, 5), other)) == ["wrong-accounts"]
 
 
+def test_unknown_accounts_are_named_in_sorted_order() -> None:
+    other = operation(2, 3, "read", None, dict.fromkeys("0zyxwvuts", 5), "ok")
+    (anomaly,) = judge(read(0, 1, 5, 5, 5), other).anomalies
+    assert "account s, t, u, v, w, x, y, z, not" in anomaly.explanation
+
+
 def test_account_missing_from_read_has_balance_zero() -> None:
     """Some stores delete accounts with balance 0."""
     emptied = [read(0, 1, 5, 5, 5), transfer(2, 3, "2", "0", 5)]

@@ -342,3 +342,10 @@ def test_an_outage_is_proved_by_its_own_requests():
     (anomaly,) = check(STALLED, {"max_outage_s": 2}).anomalies
     assert anomaly.timing.samples == 4  # with the success that ends it
     assert {operation.start_ns for operation in anomaly.operations} == {ns(4.5), ns(7)}
+
+
+@pytest.mark.parametrize("count", [25, 80, 400])
+def test_of_equally_slow_operations_the_earliest_are_the_proof(count):
+    operations = [op(tick / 128, took_s=0.5 if tick % 5 else 0.25) for tick in range(count)]
+    (anomaly,) = check(operations, {"p50_ms": 100}).anomalies
+    assert [it.start_ns for it in anomaly.operations] == [ns(it / 128) for it in (1, 2, 3, 4, 6)]
