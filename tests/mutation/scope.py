@@ -106,7 +106,13 @@ _VERDICT_TESTS = (
     "tests/engine/report/test_event_order.py",
 )
 
-_OF_ALL_CHECKERS = ("checker_docs", "empty_history", "no_crashes", "odd_values")
+_OF_ALL_CHECKERS = (
+    "approved_verdicts",
+    "checker_docs",
+    "empty_history",
+    "no_crashes",
+    "odd_values",
+)
 _OF_DATA_TYPES = (
     *("accounts*", "bank", "cart", "comments", "counter*", "delivery", "final_state*", "leases"),
     *("hidden_violations", "log", "log_transactions", "monotonic*", "mutex", "propagation*"),
@@ -125,7 +131,8 @@ _OF_SHARED = (
 _OF_EVERY_RUN = (
     *("availability_*", "blind_spots", "builds", "client_errors", "crash_*", "degradation"),
     *("exit_reports", "expected_exits", "faults", "forced_stops", "logs*", "many_blocks"),
-    *("objectives*", "raising_clients", "stats*", "total_loss", "waits_for_settling"),
+    *("objectives*", "raising_clients", "refused_sizes", "stats*", "total_loss"),
+    "waits_for_settling",
 )
 _JUDGES_OF_RECOVERY = (
     *("compared_service", "failover*", "outages", "recovery", "refusals", "system_recovery"),
@@ -206,6 +213,7 @@ RECOVERY = Area(
     ],
     [
         "tests/analysis/recovery/test_*.py",
+        "tests/checkers/test_approved_verdicts.py",
         "tests/checkers/test_client_errors.py",
         "tests/checkers/test_failover*.py",
         "tests/checkers/test_*outages.py",
@@ -218,6 +226,9 @@ RECOVERY = Area(
         "tests/engine/controller/test_every_node_serves.py",
         "tests/engine/controller/test_service_watch.py",
         "tests/engine/controller/test_waiting_for_*.py",
+        "tests/engine/verdicts/test_gaps.py",
+        "tests/outcome/test_checkpoints.py",
+        "tests/steps/test_recovery_of_steps.py",
         "tests/workloads/test_final_reads.py",
     ],
     ["--examples=6"],
@@ -261,6 +272,7 @@ OUTCOME = Area(
     [
         "tests/outcome/test_*.py",
         "tests/test_truth_of_results.py",
+        "tests/checkers/test_longest_order.py",
         "tests/core/test_severity.py",
         "tests/core/test_verdict_laws.py",
         "tests/engine/verdicts/test_gaps.py",
