@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,7 @@ from splitbrain.engine.controller.evidence import fetcher
 from splitbrain.engine.controller.evidence.fetcher import Fetcher
 from splitbrain.engine.report.null_monitor import NullMonitor
 from splitbrain.formats.checking.check import CheckOptions, check_path
+from splitbrain.pytest_plugin import Runner
 from splitbrain.runs.execute import execute
 from splitbrain.system_under_test.reference.raft.system import RaftSystem
 
@@ -135,19 +137,24 @@ def test_correct_raft_is_valid_under_every_kind_of_fault(tmp_path: Path) -> None
     assert check_path(result.path, CheckOptions()).status is Status.VALID
 
 
-@pytest.mark.slow("CI has one of these on hosts, and all in the simulator", but=["stale-read"])
-@pytest.mark.parametrize(
-    "name",
-    [
-        "stale-read",
-        pytest.param("forgotten-vote", marks=pytest.mark.thorough),
-        pytest.param("unverified-commit", marks=pytest.mark.thorough),
-    ],
-)
-def test_a_planted_bug_is_found_by_its_directed_schedule(tmp_path: Path, name: str) -> None:
-    bug = catalog.bug(name)
-    result = until_found(name, 1, tmp_path)
-    assert all(anomaly.explanation for anomaly in result.verdicts[bug.checker].anomalies)
+def test_a_stale_read_of_a_deposed_leader_is_found(splitbrain: Runner) -> None:
+    """Each step waits for its condition, so no margin of time decides whether the bug shows."""
+    with splitbrain.start(bug="stale-read", nodes=3, load=False, expect="stale-read") as cluster:
+        wait_until = partial(cluster.wait_until, timeout_s=120)
+
+        def cut_off_leader() -> str | None:
+            node = cluster.leader()
+            partition = cluster.partition(node)
+            if (read := cluster.client(node).read("k")) and read.result == 1:
+                return node
+            partition.heal()  # it had just lost an election
+            return None
+
+        wait_until(lambda: cluster.client(cluster.leader()).write("k", 1))
+        old = wait_until(cut_off_leader)
+        wait_until(lambda: cluster.client(cluster.wait_for_leader(other_than=old)).write("k", 2))
+        assert wait_until(lambda: cluster.client(old).read("k")).result == 1
+    assert "stale-read" in cluster.result.anomalies
 
 
 @pytest.mark.slow("CI has one such run, with every kind of fault")
@@ -161,11 +168,13 @@ def test_runs_in_a_row_are_valid_and_see_every_fault(tmp_path: Path) -> None:
         assert acknowledged(result) > 1000, f"seed {seed}"
 
 
-@pytest.mark.slow("CI finds these bugs with one seed on hosts, and in the simulator")
+@pytest.mark.slow("CI provokes a stale read on hosts, and has all schedules in the simulator")
 @pytest.mark.timeout(1800)
+@pytest.mark.parametrize("seed", [0, 1])
 @pytest.mark.parametrize("name", ["stale-read", "forgotten-vote", "unverified-commit"])
-def test_a_directed_schedule_finds_its_bug_with_another_seed(tmp_path: Path, name: str) -> None:
-    until_found(name, 0, tmp_path)
+def test_a_directed_schedule_finds_its_bug(tmp_path: Path, name: str, seed: int) -> None:
+    result = until_found(name, seed, tmp_path)
+    assert all(item.explanation for item in result.verdicts[catalog.bug(name).checker].anomalies)
 
 
 @pytest.mark.slow("CI has one of these on hosts, and all in the simulator", but=["stale-read"])
