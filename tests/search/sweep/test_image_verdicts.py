@@ -27,7 +27,7 @@ def sweep(monkeypatch, tmp_path):
     def perform(name, recovery, reruns=(), *, has_check=False, unseen=(), **arguments):
         calls = record(write(3000), write(4000, b"x" * 5000), unseen=unseen)
         found = survey(calls, **{"requests": [(2900, 3100)]} | arguments)
-        monkeypatch.setattr(files, "survey_files", lambda *_: found)
+        monkeypatch.setattr(files, "survey_files", lambda *_, **_options: found)
         users, results = [], [*reruns]
 
         def screen(*_):
