@@ -148,3 +148,9 @@ def test_a_doubt_is_tried_again_unless_the_test_must_change(seen, advice, is_fin
     result = judge_trial(seen, can_pass_twice=False)
     assert (result.outcome, result.is_final) == (Outcome.UNKNOWN, is_final)
     assert advice in result.text
+
+
+@pytest.mark.parametrize("symptom", ["ValueError", "assertion", "timeout", "unread-write"])
+def test_only_a_timeout_may_be_slowness(symptom):
+    seen = Seen(hit=AT_TEST, first=Failure(symptom=symptom, text="it"), run=CLEAR)
+    assert judge_trial(seen, can_pass_twice=True).is_certain == (symptom != "timeout")

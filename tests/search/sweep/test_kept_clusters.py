@@ -11,7 +11,7 @@ from splitbrain.search.sweep import job as jobs
 from splitbrain.search.sweep import selection, sweeper, tries
 from splitbrain.search.sweep.kind import Probe, Survey
 from splitbrain.search.sweep.processes import Isolation
-from splitbrain.search.sweep.reuse import Reuse
+from splitbrain.search.sweep.reuse import Reuse, describe_cost
 
 SURVIVED = Try(outcome=Outcome.SURVIVED)
 WRONG = Try(outcome=Outcome.FAILED, symptom="assertion", text="paid twice", is_certain=True)
@@ -171,3 +171,13 @@ def test_the_time_left_allows_for_the_trials_that_need_a_new_cluster(sweep, monk
     shown = []
     sweep(readers={"a": "", "c": ""}, show=lambda it, left_s=0: shown.append((it.counts, left_s)))
     assert next(left_s for counts, left_s in shown if counts.get(Outcome.SURVIVED) == 1) == 101
+
+
+@pytest.mark.parametrize(
+    ("on_new", "on_used", "is_told"), [(1, 0, False), (2, 1, True), (5, 5, False), (6, 5, True)]
+)
+def test_the_cost_is_told_if_several_trials_and_most_need_a_new_cluster(on_new, on_used, is_told):
+    is_reusing = [False] * on_new + [True] * on_used
+    trials = [Trial(fault="cut", point="a")] * len(is_reusing)
+    text = f"{on_new} trials of 1 s each need a new cluster, since it is so"
+    assert describe_cost(trials, is_reusing, {}, "it is so", 0.1) == [text] * is_told

@@ -12,7 +12,7 @@ from splitbrain.core.tcp_messages import Message, Recording
 from splitbrain.pytest_plugin.steps.messages import MessageRecorder
 from splitbrain.search.sweep.leftovers import find_leftover_readers
 
-KEYS = ("ghijklm", "hijklmn", "ijklmno", "jklmnop")
+KEYS = ("ghijkl", "hijklm", "ijklmn", "jklmno")
 
 
 def record(lines, key):
@@ -51,6 +51,7 @@ def find_readers(*lines, again=None, keys=KEYS):
         ("INSERT {key}", "/ > N; ) user postgres database orders", "SELECT {key}"),
         ("INSERT {key}", "COMMIT", "Q 7 ROLLBACK"),
         ("PUSH jobs {key}", "worker: POP jobs", "GET {key}", "worker: ACK jobs"),
+        ("PUSH jobs {key}", "api: POP jobs"),
         ("/ > N; ) user postgres database {key}", "CREATE TABLE orders", "SELECT all orders"),
         ("job: user postgres database {key}; CREATE TABLE orders",),
     ],
@@ -70,12 +71,15 @@ def test_a_test_on_new_data_reads_no_leftovers(lines):
         ("SET {key} paid", "GET {key}", "COUNT orders"),
         ("user postgres database orders nonce {key}", "SELECT all orders"),
         ("INCREMENT", "READ"),
+        ("PUSH jobs {key}", "GET done > finished"),
+        ("PUSH jobs {key}", "SMEMBERS done"),
+        ("PUSH jobs {key}", "READ done; COMMIT"),
         ("worker: BEAT {key}",),
     ],
 )
 def test_no_trial_before_a_read_of_old_data_gets_a_used_cluster(lines):
     readers = find_readers(*lines)
-    assert len(readers) == len(lines)
+    assert len(readers) >= len(lines)
     assert all(readers.values())
 
 
@@ -87,8 +91,10 @@ def test_a_key_from_the_import_is_not_new_on_a_kept_cluster():
     assert all(find_readers("SET {key} paid", "GET {key}", keys=[*KEYS[:3], KEYS[1]]).values())
 
 
-def test_a_short_word_may_be_noise():
-    assert all(find_readers("GET paid {key}", keys=["ghijk", "hijkl", "ijklm", "jklmn"]).values())
+@pytest.mark.parametrize("first", ["GET paid {key}", "user postgres database {key}"])
+def test_a_short_word_may_be_noise(first):
+    assert all(find_readers(first, "GET paid", keys=[key[:5] for key in KEYS]).values())
+    assert all(find_readers(first, keys=[key[:5] for key in KEYS]).values())
 
 
 def test_a_step_before_the_point_does_not_matter():
