@@ -87,6 +87,9 @@ def _noticing_hang(witness: Witness) -> AbstractContextManager[None]:
 class ServedTest:
     """The pytest plug-in. description: the value of `SERVED_TEST`."""
 
+    _witness: Witness
+    """That of the latest job."""
+
     def __init__(self, config: pytest.Config, description: str) -> None:
         self._config = config
         self._path, self._name, self._position, self._forks = msgspec.json.decode(description)
