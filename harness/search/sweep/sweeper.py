@@ -209,10 +209,10 @@ class Sweeper:
     def _try_all(self, tries: Tries, job: Job) -> None:
         queue = TrialQueue(self._earlier.order(self._trials, self._points))
         sweep = self._describe(_UNFINISHED)
-        began_s, all_work_s = time.monotonic(), self._sum_work_s(tries, queue)
         with tries.opening_lanes() as lanes:
             while lanes.running_count or (queue.waiting and tries.may_begin()):
                 self._begin_tries(tries, lanes, queue, job)
+                lane_count = max(1, lanes.running_count)
                 for (index, result, folder), is_overloaded in lanes.collect():
                     if result is None:
                         queue.put_off(index)
@@ -227,15 +227,12 @@ class Sweeper:
                 queue.resume(is_idle=not lanes.running_count)
                 if self._is_hopeless():
                     queue.waiting.clear()
-                work_s = self._sum_work_s(tries, queue)
-                done_s = all_work_s - work_s
-                pace = (time.monotonic() - began_s) / done_s if done_s > 0 else 1.0
-                self._listener.show(sweep, work_s * pace)
+                self._listener.show(sweep, self._sum_work_s(tries, queue) / lane_count)
         for index in queue.list_open():
             self._conclude(index)
 
     def _sum_work_s(self, tries: Tries, queue: TrialQueue) -> float:
-        """Return what the open trials would take one after the other, going by the recordings."""
+        """Return what the open trials would take one after the other."""
         is_reusing = (index in self._may_reuse for index in queue.list_open())
         return sum(tries.on_used_s if it else tries.on_new_s for it in is_reusing)
 

@@ -26,6 +26,8 @@ RECORDINGS = "recordings"
 _LEAST_GRACE_S = 10.0
 _GRACE_IN_RECORDINGS = 3
 """After the budget, a try may still reach the age of this many recordings plus _LEAST_GRACE_S."""
+_WEIGHT_OF_LATEST = 0.2
+"""Trials with kills take much longer than the recordings, so the estimates follow the tries."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +70,14 @@ class Tries:
         self._numbers = itertools.count(1)
         self._has_failed = threading.Event()
         self.on_new_s = self.on_used_s = 0.0
-        """How long the longest run without a fault has taken, on a new and on a used cluster."""
+        """What the latest runs of the test have taken, on a new and on a used cluster."""
+        self._recording_s = 0.0
+        """How long the longest recording has taken."""
         self._last_begin_s = -math.inf
 
     def is_stopped(self) -> bool:
         """Return whether the tries that are running must end."""
-        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self.on_new_s
+        grace_s = _LEAST_GRACE_S + _GRACE_IN_RECORDINGS * self._recording_s
         is_overdue = time.monotonic() > max(self._until_s, self._last_begin_s + grace_s)
         return is_overdue or self._is_abandoned()
 
@@ -100,7 +104,7 @@ class Tries:
 
         def run(index: int) -> tuple[int, Testimony]:
             testimony, took_s = self._record(jobs[index], None)
-            self.on_new_s = max(self.on_new_s, took_s)
+            self.on_new_s = self._recording_s = max(self._recording_s, took_s)
             return index, testimony
 
         waiting = deque(range(len(jobs)))
@@ -159,6 +163,10 @@ class Tries:
             elif used is not None and result is not None and result.outcome not in CHECKED:
                 result = Try(outcome=Outcome.NOT_TRIED)  # a new cluster decides
             took_s = time.monotonic() - began_s
+            if used is None:
+                self.on_new_s += _WEIGHT_OF_LATEST * (took_s - self.on_new_s)
+            else:
+                self.on_used_s += _WEIGHT_OF_LATEST * (took_s - self.on_used_s)
             return result and structs.replace(result, duration_s=took_s), bench.folder
 
         return run
