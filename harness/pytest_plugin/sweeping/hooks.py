@@ -13,7 +13,6 @@ import pytest
 from splitbrain.core.errors import UsageError
 from splitbrain.pytest_plugin.repeats import SEED_FIXTURE
 from splitbrain.pytest_plugin.runner import Runner
-from splitbrain.pytest_plugin.shared_block import list_fixtures
 from splitbrain.pytest_plugin.suite_store import runs_tests
 from splitbrain.pytest_plugin.sweeping.names import (
     BUDGET_OPTION,
@@ -136,6 +135,8 @@ class _SweepHooks:
         __tracebackhide__ = True
         result = yield
         if _RUNNERS in item.stash and (request := getattr(item, "_request", None)):
+            from splitbrain.pytest_plugin.shared_block import list_fixtures  # noqa: PLC0415
+
             ours = (name for name in list_fixtures(item) if name.startswith("splitbrain"))
             values = map(request.getfixturevalue, ours)
             item.stash[_RUNNERS] += [value for value in values if isinstance(value, Runner)]

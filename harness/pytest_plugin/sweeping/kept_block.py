@@ -65,11 +65,11 @@ class KeptBlock:
         own_fault = "the test leaves a fault active" if result.healed else None
         return result.suspicion or next(iter(result.doubts.values()), own_fault)
 
-    def note_fault(self, hit: Hit | None, *, has_given_up: bool) -> None:
+    def note_fault(self, hit: Hit | None, *, has_fault: bool, has_given_up: bool) -> None:
         """Learn what the sweep's fault has done, which the run's verdict must allow for."""
         self._has_given_up = has_given_up
+        self._has_fault |= has_fault
         if hit is not None:
-            self._has_fault = True
             self._hit_nodes.update(hit.nodes)
 
     def leave(self, error: BaseException | None, *, keeps: bool) -> bool:

@@ -131,7 +131,8 @@ class Witness:
             self.end_probe()
         has_passed = error is None or self._is_from_fault(error)
         may_go_on = has_passed and (self._hit is not None or not self.job.has_fault)
-        kept.note_fault(self._hit, has_given_up=self._rounds[0].ending is not Ending.PASSED)
+        has_given_up = self._rounds[0].ending is not Ending.PASSED
+        kept.note_fault(self._hit, has_fault=self.job.has_fault, has_given_up=has_given_up)
         is_wanted = self.job.keeps or (self.job.runs_again and not self._is_second_round)
         return kept.leave(error, keeps=may_go_on and is_wanted)
 
