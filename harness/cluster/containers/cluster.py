@@ -143,7 +143,7 @@ class Compose(AgentCluster[ContainerHost]):
         """A test cannot know when a fault at a message kills a container, so allow for that."""
         if self.taps is not None and self.taps.is_running() and not check:
             return self.host(node).run_between_kills(argv, stdin, timeout_s)
-        return self.host(node).run(argv, stdin=stdin, timeout_s=timeout_s, check=check)
+        return super().run_for_test(node, argv, stdin=stdin, timeout_s=timeout_s, check=check)
 
     def containers(self) -> Mapping[str, ContainerHost]:
         return {**self._other_hosts, **self._hosts}
