@@ -82,7 +82,7 @@ class Clusters:
             self._endings.append(in_background(partial(self._end, cluster), "end a cluster"))
 
     def conclude(self) -> list[Try]:
-        """End the idle clusters. Return what speaks against the runs of all that ended so."""
+        """End the idle clusters. Return the results of the released ones that were not valid."""
         self.release_idle()
         return [result for ending in self._endings if (result := ending.result())]
 

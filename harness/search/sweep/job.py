@@ -42,7 +42,7 @@ class Testimony:
     is_kept: bool = False
     """Whether its process and its cluster wait for another job."""
     why_not_kept: str = ""
-    """For a job that has passed, and was to keep them."""
+    """Why its cluster was ended, although the job has passed and asked to keep it."""
 
 
 def describe_error(error: BaseException) -> str:
